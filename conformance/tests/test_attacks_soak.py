@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from ticketing_conformance.cluster.attacks import ATTACKS, judge
+from ticketing_conformance.cluster.attackers import ATTACKS
+from ticketing_conformance.cluster.attacks import judge
 
 
 def test_a_quiet_client_may_wait_rarely(capsys: pytest.CaptureFixture[str]) -> None:

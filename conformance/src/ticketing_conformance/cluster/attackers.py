@@ -1,0 +1,328 @@
+"""Clients that put as much load on a server as its limits allow.
+
+The `attacks` module measures how much they slow down other clients.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from struct import pack
+from typing import NamedTuple
+
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.protocol import constants_v3_gen as v3
+from ticketing_server.protocol.session_v3 import client_mac
+
+FOREVER = 0xFFFFFFFF
+TOGETHER_S = 30.0
+"""The time from the start of the `leases_end_together` attack until its leases expire."""
+LEASES = 1_000_000
+"""The highest number of keys that an attacker holds."""
+WAITERS = 99_000
+"""The number of requests that an attacker queues for one key, just below the server's limit."""
+_BATCH = 1_000
+_IDLE_S = 3.0
+_TIMEOUT_S = 30.0
+
+
+class Victim(NamedTuple):
+    """The server under attack. Its secret must be empty."""
+
+    address: tuple[str, int]
+    v3_address: tuple[str, int]
+    fingerprint: bytes
+    """The fingerprint that version 3 clients need for the handshake."""
+
+
+def _frame(op: int, body: bytes) -> bytes:
+    return pack(">BH", op, len(body)) + body
+
+
+_PING = _frame(c.OP_PING, bytes(8))
+
+
+class _Stream:
+    """Sends and receives frames of either protocol version."""
+
+    def __init__(self, address: tuple[str, int]) -> None:
+        self.socket = socket.create_connection(address, _TIMEOUT_S)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._reader = self.socket.makefile("rb")
+        self._is_closed = threading.Event()
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._reader.close()
+        self.socket.close()
+
+    def _read(self, size: int) -> bytes:
+        data = self._reader.read(size)
+        if len(data) < size:
+            raise ConnectionError("the server closed the connection")
+        return data
+
+    def read_frame(self) -> tuple[int, bytes]:
+        """Read the next frame, and return its opcode and body."""
+        head = self._read(3)
+        return head[0], self._read(head[1] << 8 | head[2])
+
+    def discard(self) -> None:
+        """Start a thread that discards all replies until the server closes the connection."""
+        self.socket.settimeout(None)
+
+        def read() -> None:
+            with suppress(OSError):
+                while self.socket.recv(1 << 20):
+                    pass
+            self._is_closed.set()
+
+        threading.Thread(target=read, daemon=True).start()
+
+    def flood(self, frames: Iterable[bytes]) -> None:
+        """Send frames, then disconnect once the server has processed all of them."""
+        self.discard()
+        self.send(frames)
+        # Closing the socket would reset the connection, and discard the requests still in transit.
+        self.socket.shutdown(socket.SHUT_WR)
+        self._is_closed.wait()
+
+    def send(self, frames: Iterable[bytes]) -> None:
+        """Send frames as fast as the server accepts them."""
+        waiting: list[bytes] = []
+        for frame in frames:
+            waiting.append(frame)
+            if len(waiting) == _BATCH:
+                self.socket.sendall(b"".join(waiting))
+                waiting.clear()
+        self.socket.sendall(b"".join(waiting))
+
+
+class Connection(_Stream):
+    """A version 4 client connection."""
+
+    def __init__(self, address: tuple[str, int], client_id: int, number: int = 1) -> None:
+        """Connect to the server and complete the handshake."""
+        super().__init__(address)
+        greeting = self._read(c.GREETING_BYTES)
+        head = pack(">BQI16s", c.PROTOCOL_VERSION, client_id, number, bytes(16))
+        label = b"attacks;python/0"
+        proof = hmac.digest(b"", c.MAC_CONTEXT_CLIENT + greeting + head + label, hashlib.sha256)
+        self.socket.sendall(_frame(c.OP_HELLO, head + proof + label))
+        op, body = self.read_frame()
+        if op != c.REPLY_WELCOME:
+            raise ConnectionError(f"not welcomed: {body!r}")
+
+    def read_token(self) -> bytes:
+        """Read the next frame, which must be a grant, and return its token."""
+        op, body = self.read_frame()
+        if op != c.REPLY_GRANTED:
+            raise ConnectionError(f"not granted: {op} {body!r}")
+        return body[8:16]
+
+    def hold_and_release(self, key: bytes) -> tuple[float, float]:
+        """Acquire a lock and release it immediately. Return how long each step took, in ms."""
+        begun_s = time.monotonic()
+        self.socket.sendall(acquire(1, key, wait_ms=0))
+        token = self.read_token()
+        granted_s = time.monotonic()
+        self.socket.sendall(release(token, key))
+        op, body = self.read_frame()
+        if op != c.REPLY_RELEASED:
+            raise ConnectionError(f"not released: {op} {body!r}")
+        return 1000 * (granted_s - begun_s), 1000 * (time.monotonic() - granted_s)
+
+
+class ConnectionV3(_Stream):
+    """A version 3 client connection."""
+
+    def __init__(self, victim: Victim) -> None:
+        """Connect to the server and complete the handshake."""
+        super().__init__(victim.v3_address)
+        self.socket.sendall(client_mac(b"", self._read(v3.GREETING_BYTES), victim.fingerprint))
+        if self._read(1)[0] != v3.VERDICT_ACCEPTED:
+            raise ConnectionError("the server rejected the version 3 handshake")
+
+
+def acquire(number: int, *keys: bytes, wait_ms: int = FOREVER, lease_ms: int = 600_000) -> bytes:
+    """Encode an acquire request for one or more keys, which must be in ascending order."""
+    head = pack(">QII", number, wait_ms, lease_ms)
+    if len(keys) == 1:
+        return _frame(c.OP_ACQUIRE, head + keys[0])
+    return _frame(c.OP_ACQUIRE_SET, head + _key_set(keys))
+
+
+def acquire_v3(number: int, *keys: bytes, wait_s: int = 250) -> bytes:
+    """Encode a version 3 acquire request; see `acquire`."""
+    head = pack(">QBB", number, wait_s, v3.LEASE_S_MAX)
+    if len(keys) == 1:
+        return _frame(v3.OP_ACQUIRE, head + keys[0])
+    return _frame(v3.OP_ACQUIRE_SET, head + _key_set(keys))
+
+
+def _key_set(keys: tuple[bytes, ...]) -> bytes:
+    return bytes((len(keys),)) + b"".join(bytes((len(key),)) + key for key in keys)
+
+
+def release(token: bytes, key: bytes) -> bytes:
+    """Encode a request to release a ticket."""
+    return _frame(c.OP_RELEASE, bytes(8) + token + key)
+
+
+def nothing(_victim: Victim) -> None:
+    """Do nothing for a few seconds, to measure the baseline latency without an attack."""
+    time.sleep(_IDLE_S)
+
+
+def flood(victim: Victim) -> None:
+    """Send a million acquire requests without waiting for the replies."""
+    attacker = Connection(victim.address, 666)
+    attacker.flood(acquire(number, b"k", wait_ms=0) for number in range(1, 1_000_001))
+
+
+def flood_v3(victim: Victim) -> None:
+    """Do the same as `flood`, using protocol version 3."""
+    attacker = ConnectionV3(victim)
+    attacker.flood(acquire_v3(number, b"k", wait_s=0) for number in range(1, 1_000_001))
+
+
+def never_read(victim: Victim) -> None:
+    """Send requests without reading any replies, until the server stops accepting data."""
+    attacker = Connection(victim.address, 666)
+    attacker.socket.settimeout(_IDLE_S)
+    with suppress(TimeoutError):
+        attacker.send(acquire(number, b"k", wait_ms=0) for number in range(1, 5_000_001))
+
+
+def pings(victim: Victim) -> None:
+    """Send a million pings without waiting for the replies."""
+    attacker = Connection(victim.address, 666)
+    attacker.flood(_PING for _ in range(1_000_000))
+
+
+def leave_with_many_sets(victim: Victim) -> None:
+    """Queue many multi-key requests that all share one key, then disconnect."""
+    attacker = Connection(victim.address, 666)
+    attacker.flood(acquire(number, b"k", b"l%06d" % number) for number in range(1, WAITERS))
+
+
+def leave_with_many_sets_v3(victim: Victim) -> None:
+    """Do the same as `leave_with_many_sets`, using protocol version 3."""
+    attacker = ConnectionV3(victim)
+    attacker.flood(acquire_v3(number, b"k", b"l%06d" % number) for number in range(1, WAITERS))
+
+
+def one_request_id(victim: Victim) -> None:
+    """Send many multi-key requests that have the same request id but different keys."""
+    attacker = Connection(victim.address, 666)
+    attacker.flood(acquire(7, b"k", b"l%06d" % number) for number in range(WAITERS))
+
+
+def releases_that_grant_sets(victim: Victim) -> None:
+    """Release 2,000 tickets of 16 keys each, where every key has a waiter that wants 16 keys."""
+    attacker = Connection(victim.address, 666)
+    held = [[b"%04d%02d" % (ticket, key) for key in range(16)] for ticket in range(2_000)]
+    attacker.send(acquire(1, *keys) for keys in held)
+    releases = [release(attacker.read_token(), keys[0]) for keys in held]
+    attacker.send(
+        acquire(2 + int(key), key, *(b"x%s%02d" % (key, other) for other in range(15)))
+        for keys in held
+        for key in keys
+    )
+    attacker.flood(releases)
+
+
+def cancel_sets(victim: Victim) -> None:
+    """Queue 32,000 acquire requests, each for 16 keys, then cancel them all.
+
+    Each request id is used 16 times, so each cancel request makes the server remove 16 waiters at
+    once.
+    """
+    attacker = Connection(victim.address, 666)
+    others = [b"l%02d" % place for place in range(15)]
+
+    def frames() -> Iterator[bytes]:
+        yield acquire(1, b"k")
+        for number in range(2, 2_002):
+            for place in range(16):
+                keys = (b"%02d%s" % (place, other) for other in others)
+                yield acquire(number, *sorted((b"k", *keys)))
+        for number in range(2, 2_002):
+            yield _frame(c.OP_CANCEL, pack(">QQ", 1 << 32, number) + b"k")
+
+    attacker.flood(frames())
+
+
+def take_over(victim: Victim) -> None:
+    """Connect 100 times with the same client id, and queue 10,000 requests each time.
+
+    Each new connection replaces the previous one.
+    """
+    for number in range(1, 101):
+        attacker = Connection(victim.address, 666, number)
+        attacker.discard()
+        attacker.send(acquire(place, b"k") for place in range(1, 10_001))
+
+
+def leases_end_together(victim: Victim) -> None:
+    """Acquire `LEASES` keys, with leases that all expire in the same second."""
+    attacker = Connection(victim.address, 666)
+    end_s = time.monotonic() + TOGETHER_S
+    for first in range(0, LEASES, _BATCH):
+        lease_ms = int(1000 * (end_s - time.monotonic()))
+        if lease_ms < 1000:
+            sys.exit(f"only {first} of {LEASES} keys were acquired before the leases ran out")
+        places = range(first, first + _BATCH)
+        attacker.send(acquire(place, b"%06d" % place, lease_ms=lease_ms) for place in places)
+        # A lease starts when it is granted, so requests must not pile up in the socket buffers.
+        for _ in places:
+            attacker.read_token()
+    expired = 0
+    while expired < LEASES:
+        # Stay connected, so that the server also has to send a notice for every expired lease.
+        attacker.send([_PING])
+        while attacker.read_frame()[0] == c.REPLY_DROPPED:
+            expired += 1
+        time.sleep(0.1)
+
+
+def release_the_oldest_last(victim: Victim) -> None:
+    """Acquire `LEASES` keys, then release the first half of them in reverse order.
+
+    If the server removes lease deadlines lazily, the final release forces it to discard half a
+    million stale entries at once.
+    """
+    attacker = Connection(victim.address, 666)
+    tokens = []
+    for first in range(0, LEASES, _BATCH):
+        attacker.send(acquire(place, b"%06d" % place) for place in range(first, first + _BATCH))
+        tokens += [attacker.read_token() for _ in range(_BATCH)]
+    attacker.flood(
+        release(tokens[place], b"%06d" % place) for place in reversed(range(LEASES // 2))
+    )
+
+
+ATTACKS: dict[str, Callable[[Victim], None]] = {
+    attack.__name__: attack
+    for attack in (
+        nothing,
+        flood,
+        flood_v3,
+        never_read,
+        pings,
+        leave_with_many_sets,
+        leave_with_many_sets_v3,
+        one_request_id,
+        releases_that_grant_sets,
+        cancel_sets,
+        take_over,
+        leases_end_together,
+        release_the_oldest_last,
+    )
+}
