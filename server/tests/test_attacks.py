@@ -206,3 +206,38 @@ def test_no_turn_gets_long(strike: Callable[[Attack], None]) -> None:
     attack = Attack(Limits(restart_grace_ms=grace_ms))
     strike(attack)
     assert attack.most <= CALLS_MAX
+
+
+def lines_executed(action: Callable[[], None]) -> int:
+    """Run `action`, and return the number of lines of Python that it executed."""
+    lines = 0
+
+    def trace(_frame: object, event: str, _argument: object) -> Any:
+        nonlocal lines
+        lines += event == "line"
+        return trace
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        action()
+    finally:
+        sys.settrace(previous)
+    return lines
+
+
+def test_reusing_a_request_id_does_not_make_acquires_slower() -> None:
+    """An acquire costs about the same whether its request id was used 100 or 1,000 times before.
+
+    This test counts lines instead of function calls, because a linear search through the waiters
+    doesn't have to call any function.
+    """
+
+    def cost_after(uses: int) -> int:
+        attack = Attack()
+        attack.send(attack.acquire(b"k"))
+        *earlier, last = (attack.acquire(b"k", key, request_id=7) for key in names(uses + 1, b"l"))
+        attack.send(b"".join(earlier))
+        return lines_executed(lambda: attack.send(last))
+
+    assert cost_after(1_000) < 2 * cost_after(100)
