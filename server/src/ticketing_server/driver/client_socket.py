@@ -27,6 +27,12 @@ SMALL_READ_BYTES = 256
 
 Larger reads are spread over several iterations, so that they don't delay replies to other clients.
 """
+V3_PART_BYTES = 1024
+"""The maximum number of bytes from a version 3 client to process in one event loop iteration.
+
+Version 3 requests are shorter than version 4 requests, and each one must be translated, so the same
+number of bytes takes much longer to process.
+"""
 _READS_UNTIMED = 64
 """The number of socket reads per event loop iteration that skip the `TURN_NS` check.
 
@@ -122,9 +128,7 @@ class ClientSocket(asyncio.Protocol):
             and clock_ns() - server.turn_ns > TURN_NS
         )
         size = len(data)
-        fits = size <= SMALL_READ_BYTES or (
-            size <= server.share_bytes and size <= server.engine.part_bytes(self.number)
-        )
+        fits = size <= SMALL_READ_BYTES or size <= self._room()
         if fits and not self._unfed and not is_late:
             self._feed(self.number, data, server.turn_ns or server.begin_turn())
             return
@@ -135,11 +139,15 @@ class ClientSocket(asyncio.Protocol):
             self.transport.pause_reading()  # Otherwise uvloop continues to read.
             server.busy[self] = None
 
+    def _room(self) -> int:
+        """Return how many bytes may be passed to the engine in this event loop iteration."""
+        room = min(self._server.share_bytes, self._server.engine.part_bytes(self.number))
+        return min(room, V3_PART_BYTES) if self.peer.protocol == 3 else room
+
     def _feed_part(self) -> None:
         """Pass buffered data to the engine, up to the limit for this event loop iteration."""
         server = self._server
-        room = min(server.share_bytes, server.engine.part_bytes(self.number))
-        end = self._fed + room
+        end = self._fed + self._room()
         part = self._unfed[self._fed : end]
         if end < len(self._unfed):
             self._fed = end
