@@ -93,7 +93,8 @@ def matches(expected: str, printed: str) -> bool:
 def user_environment(**more: str) -> dict[str, str]:
     """Return the environment variables that a new user would have.
 
-    No virtual environment is active, and no Ticketing variables are set.
+    No virtual environment is active, and no Ticketing variables are set. As on Debian, pip refuses
+    to install packages outside a virtual environment.
     """
     environment = clean_environment()
     own = str(Path(sys.prefix) / "bin")
@@ -101,6 +102,7 @@ def user_environment(**more: str) -> dict[str, str]:
         folders = environment.get("PATH", "").split(os.pathsep)
         environment["PATH"] = os.pathsep.join(name for name in folders if name != own)
     environment.pop("VIRTUAL_ENV", None)
+    environment["PIP_REQUIRE_VIRTUALENV"] = "1"
     return environment | more
 
 
