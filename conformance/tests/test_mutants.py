@@ -4,6 +4,7 @@ Also checks that each mutant can still be applied to the source code, and that i
 case to catch it.
 """
 
+import shutil
 import subprocess
 import sys
 
@@ -200,3 +201,14 @@ def test_a_crash_of_the_server_suite_catches_no_mutant(code, output, tmp_path, m
     monkeypatch.setattr(server_mutants, "_run", lambda *_: crashed)
     with pytest.raises(RuntimeError, match="the run itself failed"):
         server_mutants.failure_with(tmp_path, mutant(case="server/cancel.test_any"))
+
+
+def test_an_exception_in_a_server_test_catches_no_mutant(tmp_path, monkeypatch):
+    shutil.copy(server_mutants.SUITE / "conftest.py", tmp_path)
+    (tmp_path / "test_some.py").write_text(
+        "def test_fails():\n    assert False\n\ndef test_crashes():\n    raise KeyError\n"
+    )
+    monkeypatch.setattr(server_mutants, "SUITE", tmp_path)
+    assert server_mutants.failure_with(tmp_path, mutant(case="server/some.test_fails"))
+    with pytest.raises(RuntimeError, match="the run itself failed"):
+        server_mutants.failure_with(tmp_path, mutant(case="server/some.test_crashes"))

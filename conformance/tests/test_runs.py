@@ -29,12 +29,12 @@ class Folder:
         (path / "adapters.toml").write_text("")
         self.language("fake")
 
-    def language(self, name, mode="good", probe="{python}"):
+    def language(self, name, mode="good", probe="{python}", program=FAKE):
         with (self.path / "adapters.toml").open("a") as entries:
             entries.write(
                 f'[{name}]\nlanguage = "Fake {name}"\nruns_on = "any"\n'
                 f'probe = ["{probe}", "--version"]\n'
-                f'command = ["{{python}}", "{FAKE}", "{mode}"]\nfeatures = ["sync"]\n'
+                f'command = ["{{python}}", "{program}", "{mode}"]\nfeatures = ["sync"]\n'
                 f'environment = {{ DIGEST = "{the_spec().digest}" }}\nhint = "install {name}"\n'
             )
 
@@ -190,6 +190,44 @@ def test_settings_of_the_shell_reach_no_server(folder, monkeypatch):
     folder.cases("case starts\n  about x\n  server start\n  server empty\n")
     code, output = folder.run("-n0")
     assert code == 0, output
+
+
+MUTANT = """
+[[mutant]]
+id = "m"
+about = "ping doesn't work"
+module = "fake.adapter"
+find = 'answer = "ok echo=5"'
+replace = '{bug}'
+case = "behaviour/passes"
+api = "sync"
+req = "REQ-ALIVE-ECHO"
+"""
+
+
+@pytest.mark.parametrize(
+    ("bug", "summary"),
+    [
+        pytest.param('answer = "ok echo=6"', "1 caught, 0 faults", id="wrong-answer"),
+        pytest.param("os._exit(7)", "0 caught, 1 faults", id="crash"),
+        pytest.param("continue", "0 caught, 1 faults", id="no-answer"),
+    ],
+)
+def test_a_mutant_is_caught_only_if_a_check_fails(folder, monkeypatch, bug, summary):
+    # Bugs can only be injected into packages, so copy the fake adapter into one.
+    package = folder.path / "fake"
+    package.mkdir()
+    (package / "__init__.py").touch()
+    (package / "adapter.py").write_text(FAKE.read_text())
+    monkeypatch.setenv("PYTHONPATH", str(folder.path), prepend=os.pathsep)
+    program = folder.path / "main.py"
+    program.write_text("import fake.adapter\n")
+    folder.language("python", program=program)
+    folder.cases(PASSES.replace("  ping", "  timeout 5\n  ping"))
+    (folder.path / "mutants").mkdir()
+    (folder.path / "mutants" / "client.toml").write_text(MUTANT.format(bug=bug))
+    _, output = folder.run("--mutants")
+    assert summary in last_line(output), output
 
 
 def test_a_missing_toolchain_is_a_loud_skip_or_a_failure(folder):
