@@ -151,6 +151,13 @@ async function impostor(says: string): Promise<{ listener: Listener; url: string
   return { listener, url: `ticketing://127.0.0.1:${(listener.address() as AddressInfo).port}` };
 }
 
+test("REQ-ERROR-CAUSE: a failed connection has the OS error as its cause", async () => {
+  await assert.rejects(connect("ticketing://127.0.0.1:1"), (error: Error) => {
+    assert.equal((error.cause as NodeJS.ErrnoException | undefined)?.code, "ECONNREFUSED");
+    return true;
+  });
+});
+
 test("REQ-CONNECT-NEVER REQ-CONNECT-TIMEOUT: no server, a silent one, another one", async () => {
   await assert.rejects(connect("ticketing://127.0.0.1:1"), /127\.0\.0\.1:1: connection refused/);
   for (const [says, text] of [

@@ -216,6 +216,15 @@ async fn a_slow_event_hook_delays_nothing_but_events() {
     client.close().await;
 }
 
+/// REQ-ERROR-CAUSE: if the connection is refused, the error's cause chain includes the OS error.
+#[tokio::test]
+async fn a_failed_connection_has_the_os_error_as_its_cause() {
+    let error = Client::connect("ticketing://127.0.0.1:1").await.unwrap_err();
+    let mut causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
+    let os_error = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>());
+    assert_eq!(os_error.map(std::io::Error::kind), Some(std::io::ErrorKind::ConnectionRefused));
+}
+
 /// Even when 100 callers share one connection, no key ever has two holders at once. The test runs
 /// 10,000 acquire/release cycles, with ten callers per key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
