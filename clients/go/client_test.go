@@ -262,8 +262,8 @@ func TestCloseCancelsTheBody(t *testing.T) {
 }
 
 func TestClosedClient(t *testing.T) {
-	defer expectNoLeak(t)()
 	s, ctx := sharedServer(t), testContext(t)
+	defer expectNoLeak(t)()
 	c := s.dial()
 	ticket, err := c.Acquire(ctx, keyOf(t))
 	must(t, err)

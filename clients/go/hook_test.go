@@ -69,8 +69,8 @@ func TestEvents(t *testing.T) {
 // REQ-EVENT-APART: a blocked hook delays later events, but does not delay calls, lease renewals or
 // Close. If the event queue overflows, events are dropped and a warning is logged.
 func TestAHookThatBlocks(t *testing.T) {
-	defer expectNoLeak(t)()
 	s, ctx := sharedServer(t), testContext(t)
+	defer expectNoLeak(t)()
 	lines := &safeBuffer{}
 	goOn := make(chan struct{})
 	seen := make(chan string, 2*eventsQueued)
