@@ -105,7 +105,38 @@ class NaiveTable:
         self.work = 0
         while self.work < self.work_per_turn and self.do_next(now):
             pass
+        if any(at <= now and item is not None for (at, *_), item in self.due()):
+            self.serve_waiters(now)
         self.is_behind = any(self.lease_end(ticket) <= now for ticket in self.tickets)
+
+    def serve_waiters(self, now: int) -> None:
+        if not self.look_below:
+            self.look_at_all()
+        while self.look_below and self.work < self.work_per_turn * 3 // 2:
+            left = [w for w in self.waiters if self.next_look <= w.joined < self.look_below]
+            if left and self.expire_for(left[0], now):
+                self.work += 4
+            else:
+                self.look_at_some(now)
+
+    def expire_for(self, waiter: NaiveWaiter, now: int) -> bool:
+        self.work += len(waiter.keys)
+        until = now if waiter.wait_end is None else min(now, waiter.wait_end)
+        over = [t for t in map(self.holder, waiter.keys) if t and self.lease_end(t) <= until]
+        if over:
+            self.lease_over(over[0], now)
+        elif waiter.wait_end == until:
+            self.wait_over(waiter, now)
+        else:
+            return False
+        return True
+
+    def wait_over(self, waiter: NaiveWaiter, now: int) -> None:
+        self.leave(waiter)
+        if waiter.link is not None:
+            if not waiter.is_held_back:
+                self.replies.append((waiter.link, "T", waiter.request_id))
+            self.hand_on(waiter.keys, now)
 
     def do_next(self, now: int) -> bool:
         due = self.due()
@@ -120,10 +151,7 @@ class NaiveTable:
         if isinstance(item, NaiveTicket):
             self.lease_over(item, now)
         elif isinstance(item, NaiveWaiter):
-            self.leave(item)
-            if kind == 1 and item.link is not None and not item.is_held_back:
-                self.replies.append((item.link, "T", item.request_id))
-            self.hand_on(item.keys, now)
+            self.wait_over(item, now)
         else:
             if kind == 3:
                 self.grace_until = None

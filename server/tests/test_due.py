@@ -85,6 +85,26 @@ def test_the_key_of_a_lease_that_is_over_goes_to_who_waits_first() -> None:
     assert bench.apply([], other)[:3] == GRANTED
 
 
+@pytest.mark.parametrize(
+    ("lease_ms", "wait_ms", "reply"),
+    [(501, FOREVER, GRANTED), (501, 501, GRANTED), (502, 501, TIMED_OUT), (9_000, 501, TIMED_OUT)],
+)
+def test_a_backlog_of_expired_leases_does_not_delay_a_waiter(
+    lease_ms: int, wait_ms: int, reply: bytes
+) -> None:
+    """The reply depends on which came first: the end of the holder's lease, or the timeout."""
+    bench = Bench()
+    bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
+    bench.apply([bench.acquire(b"k", lease_ms=lease_ms)])
+    other = Link(0, 2, b"client02")
+    bench.apply([CONNECT_COMMAND, bench.acquire(b"k", wait_ms=wait_ms)], other)
+    bench.now += 500 * MS
+    assert bench.apply([], other) == b""
+    bench.now += 2 * MS
+    assert bench.apply([], other)[:3] == reply
+    assert bench.table.tickets > MANY // 2
+
+
 def test_leases_that_are_over_fill_no_limit() -> None:
     bench = Bench()
     bench.table.configure(Limits(held_keys=MANY), bench.now)

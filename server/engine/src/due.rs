@@ -90,6 +90,12 @@ impl Table {
     /// Process expired deadlines until the work budget (`WORK_PER_TURN`) is used up.
     pub fn advance(&mut self, now: u64) {
         while self.work < WORK_PER_TURN && self.do_next(now) {}
+        if self.next_lease(now).is_some()
+            || self.waits.first_due(now, valid!(self, wait_end_ns)).is_some()
+            || self.graces.first_due(now, valid!(self, grace_end_ns)).is_some()
+        {
+            self.serve_waiters(now);
+        }
         self.is_behind = self.next_lease(now).is_some();
         self.leases.look_ahead(valid!(self, lease));
         self.waits.look_ahead(valid!(self, wait_end_ns));
@@ -176,6 +182,37 @@ impl Table {
     }
 
     // Scanning all waiters
+
+    /// During a backlog, scan the waiters and process the deadlines that affect them.
+    fn serve_waiters(&mut self, now: u64) {
+        if self.look_below == 0 {
+            self.look_at_all();
+        }
+        while self.look_below > 0 && self.work < WORK_PER_TURN * 3 / 2 {
+            let number = self.next_look;
+            if number != NONE && self.waiters[number].joined < self.look_below && self.expire_for(number, now) {
+                self.work += WORK_PER_END;
+            } else {
+                // The regular budget is used up, so this call advances by only one waiter.
+                self.look_at_some(now);
+            }
+        }
+    }
+
+    /// Remove one expired ticket that blocks a waiter, or else time the waiter out if it is due.
+    /// Return false if there was nothing to do.
+    fn expire_for(&mut self, number: u32, now: u64) -> bool {
+        let waiter = &self.waiters[number];
+        self.work += waiter.keys.slots().len();
+        let wait_end = waiter.wait_end_ns.unwrap_or(NEVER);
+        let mut holders = waiter.keys.slots().iter().map(|&slot| self.keys[slot].ticket);
+        match holders.find(|&ticket| ticket != NONE && self.lease_end(ticket) <= now.min(wait_end)) {
+            Some(ticket) => self.lease_over(ticket, now),
+            None if wait_end <= now => self.wait_over(number, now),
+            None => return false,
+        }
+        true
+    }
 
     pub fn look_at_all(&mut self) {
         if self.look_below > 0 {

@@ -27,6 +27,8 @@ LEASES = 1_000_000
 """The highest number of keys that an attacker holds."""
 WAITERS = 99_000
 """The number of requests that an attacker queues for one key, just below the server's limit."""
+LATE_MS_MAX = 50
+"""How long a backlog of expired leases may delay a waiter."""
 _BATCH = 1_000
 _IDLE_S = 3.0
 _TIMEOUT_S = 30.0
@@ -283,13 +285,31 @@ def leases_end_together(victim: Victim) -> None:
         # A lease starts when it is granted, so requests must not pile up in the socket buffers.
         for _ in places:
             attacker.read_token()
-    expired = 0
+    expired, bystander = 0, None
     while expired < LEASES:
         # Stay connected, so that the server also has to send a notice for every expired lease.
         attacker.send([_PING])
         while attacker.read_frame()[0] == c.REPLY_DROPPED:
             expired += 1
+        if expired and bystander is None:
+            bystander = Connection(victim.address, 2)
+            _wait_behind_dead_holders(bystander)
         time.sleep(0.1)
+
+
+def _wait_behind_dead_holders(bystander: Connection) -> None:
+    """Check that a waiter gets its key promptly when the previous holder's lease expires."""
+    lease_ms = 100
+    for number in range(10):
+        key = b"dead %d" % number
+        begun_s = time.monotonic()
+        bystander.send([acquire(1, key, lease_ms=lease_ms), acquire(2, key)])
+        bystander.read_token()
+        bystander.read_frame()  # The notice that the first lease has expired.
+        bystander.read_token()
+        late_ms = 1000 * (time.monotonic() - begun_s) - lease_ms
+        if late_ms > LATE_MS_MAX:
+            sys.exit(f"a waiter got its key {late_ms:.0f} ms after the holder's lease had expired")
 
 
 def release_the_oldest_last(victim: Victim) -> None:

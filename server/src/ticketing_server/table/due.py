@@ -6,7 +6,8 @@ the backlog is cleared, a waiter may stay queued slightly too long, but keys are
 the same order.
 
 Commands never see an expired ticket, even during a backlog. Before a command runs, `_end_overdue`
-removes any expired tickets that hold its keys.
+removes any expired tickets that hold its keys. Waiters don't have to wait for the whole backlog
+either: `_serve_waiters` looks for the deadlines that affect them, and processes those first.
 """
 
 from __future__ import annotations
@@ -127,6 +128,8 @@ class TimedTable(TableState):
             kind.open(now_ns)
         while self._work < WORK_PER_TURN and self._do_next(now_ns):
             pass
+        if any(kind.first_due(now_ns) is not None for kind in kinds):
+            self._serve_waiters(now_ns)
         self._is_behind = self._leases.first_due(now_ns) is not None
         for kind in kinds:
             kind.look_ahead()
@@ -185,6 +188,38 @@ class TimedTable(TableState):
                 self._lease_over(self._leases.take_first(), now)
 
     # Scanning all waiters
+
+    def _serve_waiters(self, now: int) -> None:
+        """During a backlog, scan the waiters and process the deadlines that affect them.
+
+        Clearing a million expired leases takes many seconds, which is too long for a client that is
+        waiting for one of them. The scan gets an additional half of the work budget.
+        """
+        if not self._look_below:
+            self._look_at_all()
+        while self._look_below and self._work < WORK_PER_TURN * 3 // 2:
+            waiter = self._next_look
+            if waiter.joined < self._look_below and self._expire_for(waiter, now):
+                self._work += WORK_PER_END
+            else:
+                # The regular budget is used up, so this call advances by only one waiter.
+                self._look_at_some(now)
+
+    def _expire_for(self, waiter: Waiter, now: int) -> bool:
+        """Remove one expired ticket that blocks a waiter, or else time the waiter out if it is due.
+
+        Return False if there was nothing to do.
+        """
+        self._work += len(waiter.keys)
+        wait_end = NEVER if waiter.wait_bucket is None else waiter.wait_end_ns
+        for key in waiter.keys:
+            ticket = self._queue(key).holder
+            if ticket is not None and self.lease_end(ticket) <= min(now, wait_end):
+                self._lease_over(ticket, now)
+                return True
+        if wait_end <= now:
+            self._wait_over(waiter, now)
+        return wait_end <= now
 
     def _look_at_all(self) -> None:
         """Start scanning for waiters that should be detached, removed or granted their keys."""
