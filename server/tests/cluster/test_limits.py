@@ -136,6 +136,17 @@ def test_a_connection_with_much_under_way_waits_and_others_are_read(count: int) 
     assert host.node.part_bytes(busy.number) > 0
 
 
+def test_a_busy_client_leaves_room_in_the_log_for_others() -> None:
+    network, host = alone()
+    busy, _ = host.welcome(client=1)
+    quiet, _ = host.welcome(client=2)
+    network.settle()
+    host.syncs = False
+    host.feed(busy, requests(1, 2_000))
+    host.feed(quiet, requests(9_000, 1))
+    assert requests(9_000, 1) in unsynced(host)[-1].payload
+
+
 def test_large_turns_are_cut_into_entries() -> None:
     network, host = alone()
     peered, _ = host.welcome(client=1)

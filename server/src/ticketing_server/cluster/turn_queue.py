@@ -51,6 +51,14 @@ class TurnQueue:
         """
         return self.requests >= REQUESTS_MAX // 2 or self.size >= BYTES_MAX // 2
 
+    @property
+    def is_one_busy_client(self) -> bool:
+        """Whether all queued requests are from one client that has more requests in the log."""
+        link = self._runs[0].link
+        return self.under_way(link) > self.requests and all(
+            run.link.client == link.client for run in self._runs
+        )
+
     def add(self, run: TurnRun) -> None:
         """Append a batch of commands to the queue."""
         self._runs.append(run)
