@@ -82,8 +82,10 @@ class Replica:
         These are by-products of applying a log entry, and only the leader that proposed that entry
         needs them.
         """
-        self.table.take_refused()
-        self.table.take_events()
+        # Bypass the compiled table's wrapper, which would convert each event to a Python `Event`.
+        table = self.table if isinstance(self.table, LockTable) else self.table.core
+        table.take_refused()
+        table.take_events()
 
     def dump(self) -> bytes:
         """Serialise the whole state. Replicas in the same state produce identical bytes."""

@@ -25,7 +25,8 @@ Unlisted events are logged as warnings, because they may need an operator's atte
 def log_engine_event(log: EventLog, event: Event, now_s: float) -> None:
     """Write an event to the log. `now_s` is the current monotonic time in seconds."""
     level = _LEVELS.get(event.name, "warning")
-    if not log.writes(level):
+    # Check the rate limit first, because most events in a burst are never written.
+    if not log.writes(level) or (added := log.admit(now_s, event.name)) is None:
         return
     fields: dict[str, Value] = {}
     text = ""
@@ -38,4 +39,4 @@ def log_engine_event(log: EventLog, event: Event, now_s: float) -> None:
             fields[name] = value
         else:
             fields[name] = str(value)
-    log.event(now_s, level, event.name, fields, text=text)
+    log.always(level, event.name, fields | added, text=text)

@@ -93,21 +93,27 @@ class EventLog:
         `now_s` is the monotonic time in seconds. Events over the limit are counted but not written.
         The next line logged for the same event name reports how many were suppressed.
         """
-        if LEVELS[level] < self._level:
-            return
+        if self.writes(level) and (added := self.admit(now_s, event)) is not None:
+            self.always(level, event, {**fields, **added}, text=text)
+
+    def admit(self, now_s: float, event: str) -> dict[str, Value] | None:
+        """Count an event against the rate limit.
+
+        Return None if the event must be suppressed. Otherwise, return the fields to add to its line.
+        """
         with self._lock:
-            allowance = self._allowances.setdefault(event, _Allowance(BURST_LINES, now_s))
+            allowance = self._allowances.get(event)
+            if allowance is None:
+                allowance = self._allowances[event] = _Allowance(BURST_LINES, now_s)
             passed_s = max(0.0, now_s - allowance.refilled_s)
             allowance.lines = min(BURST_LINES, allowance.lines + passed_s * LINES_PER_S)
             allowance.refilled_s = now_s
             if allowance.lines < 1:
                 allowance.suppressed += 1
-                return
+                return None
             allowance.lines -= 1
             suppressed, allowance.suppressed = allowance.suppressed, 0
-        if suppressed:
-            fields = {**fields, "suppressed": suppressed}
-        self.always(level, event, fields, text=text)
+        return {"suppressed": suppressed} if suppressed else {}
 
     def always(
         self, level: str, event: str, fields: Mapping[str, Value] | None = None, *, text: str = ""

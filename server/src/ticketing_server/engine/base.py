@@ -418,13 +418,14 @@ class ConnectionEngine(ABC):
 
         If an event concerns a connected client, add that client's label and address.
         """
-        for name, fields in self.table.take_events():
+        events = self.table.take_events()[: _EVENTS_MAX - len(self._events)]
+        for _, fields in events:
             client = fields.get("client_id")
             if isinstance(client, int):
                 connection = self._clients.get(client.to_bytes(8, "big"))
                 if connection is not None:
                     fields.update(label=connection.label, peer=connection.peer.address)
-            self._event(name, **fields)
+        self._events += events
 
 
 def named(connection: Connection) -> dict[str, object]:
