@@ -5,7 +5,9 @@ from __future__ import annotations
 import builtins
 import fcntl
 import os
+from contextlib import suppress
 from pathlib import Path
+from threading import Lock, Thread
 
 from ticketing_server.storage.directory import Refused
 
@@ -17,6 +19,11 @@ Using small chunks limits how long this work can delay a log sync.
 _ZEROS = bytes(_CHUNK)
 _PIECE = 512 * 1024
 """Large files are synced in chunks of this size, so that they don't hold up log syncs."""
+_FREED_PIECE = 2 * 1024 * 1024
+"""A deleted file's disk space is freed in chunks of this size.
+
+Freeing a whole log segment at once can block the disk for tens of milliseconds.
+"""
 
 
 class RealDirectory:
@@ -30,6 +37,9 @@ class RealDirectory:
         """
         self.label = os.fspath(path)
         self._files: dict[str, int] = {}
+        self._freeing: Thread | None = None
+        """The latest thread that frees disk space. Each thread waits for the previous one."""
+        self._freeing_lock = Lock()
         try:
             if not is_reader:
                 _make(Path(path))
@@ -70,11 +80,18 @@ class RealDirectory:
     def read(self, name: str) -> bytes:
         """Return a file's contents."""
         with open(os.open(name, os.O_RDONLY, dir_fd=self._fd), "rb", buffering=0) as file:
-            return file.readall()
+            data = file.readall()
+        # Raise FileNotFoundError if the file was deleted during the read, because `_free` may then
+        # have truncated it.
+        os.stat(name, dir_fd=self._fd)
+        return data
 
     def create(self, name: str, size: int) -> None:
         """Create a file, and fill it with zeros to reserve the disk space."""
         self._forget(name)
+        if self._freeing is not None:
+            # If the disk is nearly full, the new file needs the space of the deleted ones.
+            self._freeing.join()
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC
         fd = os.open(name, flags, 0o600, dir_fd=self._fd)
         try:
@@ -106,9 +123,20 @@ class RealDirectory:
         os.rename(name, to, src_dir_fd=self._fd, dst_dir_fd=self._fd)
 
     def unlink(self, name: str) -> None:
-        """Remove a file."""
-        self._forget(name)
+        """Remove a file. If the file is large, its disk space is freed in the background."""
+        if self.size(name) <= _FREED_PIECE:
+            self._forget(name)
+            os.unlink(name, dir_fd=self._fd)
+            return
+        fd = self._file(name)
         os.unlink(name, dir_fd=self._fd)
+        # Make the deletion durable first, or a truncated file could reappear after a power failure.
+        self.sync_directory()
+        del self._files[name]
+        with self._freeing_lock:
+            thread = Thread(target=_free, args=(fd, self._freeing), name="freeing", daemon=True)
+            thread.start()
+            self._freeing = thread
 
     def sync_directory(self) -> None:
         """Wait until the directory entries are on disk."""
@@ -136,6 +164,20 @@ def _make(path: Path) -> None:
             os.fsync(fd)
         finally:
             os.close(fd)
+
+
+def _free(fd: int, previous: Thread | None) -> None:
+    """Shrink a deleted file step by step, then close it."""
+    if previous is not None:
+        previous.join()
+    # Errors can be ignored, because closing the file frees any remaining space.
+    with suppress(OSError), open(fd, "r+b", buffering=0) as file:
+        status = os.fstat(fd)
+        if status.st_nlink:
+            return  # The file has another hard link, which may be part of a backup.
+        for size in range(status.st_size - _FREED_PIECE, 0, -_FREED_PIECE):
+            file.truncate(size)
+            os.fdatasync(fd)
 
 
 def _write(fd: int, offset: int, data: bytes | memoryview) -> None:

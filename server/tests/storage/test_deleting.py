@@ -1,0 +1,63 @@
+"""Tests that deleting a large file doesn't block the log or damage other data."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from threading import current_thread, main_thread
+from typing import Any
+
+import pytest
+from ticketing_server.driver.real_directory import RealDirectory
+from ticketing_server.storage.store import MIB
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> Iterator[RealDirectory]:
+    (tmp_path / "large").write_bytes(bytes(7 * MIB))
+    with closing(RealDirectory(tmp_path)) as opened:
+        yield opened
+
+
+def delete(directory: RealDirectory) -> None:
+    """Delete the large file, then call `create`, which waits until the space has been freed."""
+    directory.unlink("large")
+    assert "large" not in directory.list()
+    directory.create("next", 0)
+
+
+def test_space_is_freed_gradually_in_the_background_once_the_deletion_is_durable(
+    directory: RealDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[object] = []
+
+    def fdatasync(fd: int) -> None:
+        assert current_thread() is not main_thread()
+        synced.append(os.fstat(fd).st_size // MIB)
+
+    monkeypatch.setattr(os, "fsync", lambda _fd: synced.append("directory"))
+    monkeypatch.setattr(os, "fdatasync", fdatasync)
+    delete(directory)
+    assert synced == ["directory", 5, 3, 1]
+
+
+def test_a_hard_link_keeps_its_contents(directory: RealDirectory, tmp_path: Path) -> None:
+    (tmp_path / "backup").hardlink_to(tmp_path / "large")
+    delete(directory)
+    assert directory.size("backup") == 7 * MIB
+
+
+def test_a_reader_never_gets_a_truncated_file(
+    directory: RealDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def open_and_delete(*arguments: Any, **options: Any) -> int:
+        monkeypatch.undo()
+        fd = os.open(*arguments, **options)
+        delete(directory)
+        return fd
+
+    monkeypatch.setattr(os, "open", open_and_delete)
+    with pytest.raises(FileNotFoundError):
+        directory.read("large")
