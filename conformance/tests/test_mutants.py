@@ -196,14 +196,14 @@ def test_forty_requirements_are_proved():
 
 
 @pytest.mark.parametrize(("code", "output"), [(1, NO_VERDICT), (3, "INTERNALERROR")])
-def test_a_crash_of_the_server_suite_catches_no_mutant(code, output, tmp_path, monkeypatch):
+def test_a_crash_of_the_server_suite_does_not_count_as_a_catch(code, output, tmp_path, monkeypatch):
     crashed = subprocess.CompletedProcess([], code, output, "")
     monkeypatch.setattr(server_mutants, "_run", lambda *_: crashed)
     with pytest.raises(RuntimeError, match="the run itself failed"):
         server_mutants.failure_with(tmp_path, mutant(case="server/cancel.test_any"))
 
 
-def test_an_exception_in_a_server_test_catches_no_mutant(tmp_path, monkeypatch):
+def test_an_exception_in_a_server_test_does_not_count_as_a_catch(tmp_path, monkeypatch):
     shutil.copy(server_mutants.SUITE / "conftest.py", tmp_path)
     (tmp_path / "test_some.py").write_text(
         "def test_fails():\n    assert False\n\ndef test_crashes():\n    raise KeyError\n"

@@ -29,13 +29,15 @@ def delete(directory: RealDirectory) -> None:
 
 
 def test_space_is_freed_gradually_in_the_background_once_the_deletion_is_durable(
-    directory: RealDirectory, monkeypatch: pytest.MonkeyPatch
+    directory: RealDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[object] = []
+    large = (tmp_path / "large").stat()
 
     def fdatasync(fd: int) -> None:
         assert current_thread() is not main_thread()
-        synced.append(os.fstat(fd).st_size // MIB)
+        if os.path.samestat(os.fstat(fd), large):
+            synced.append(os.fstat(fd).st_size // MIB)
 
     monkeypatch.setattr(os, "fsync", lambda _fd: synced.append("directory"))
     monkeypatch.setattr(os, "fdatasync", fdatasync)

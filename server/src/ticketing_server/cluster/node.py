@@ -35,7 +35,7 @@ from ticketing_server.raft.state import FOLLOWER, LEADER, Restored
 from ticketing_server.raft.timing import Timing, Windows
 from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.due import WORK_PER_TURN
-from ticketing_server.table.work import SHARE_MAX, WORK_MAX
+from ticketing_server.table.work import WORK_MAX
 
 __all__ = ["TABLE_VERSIONS", "ClusterNode"]
 _TOKENS_PER_MS_BITS = 20
@@ -441,7 +441,7 @@ class ClusterNode(Serving):
         raft, work = self.raft, self._proposed_work
         if not self._queue or work >= PROPOSED_WORK_MAX or not raft.may_propose:
             return False
-        if work >= SHARE_MAX and self._queue.is_one_busy_client:
+        if self._queue.has_only_busy_clients:
             # Keep the rest of the budget free, so that other clients' requests don't have to wait.
             return False
         if work < GATHERING_WORK_MIN or work + self._queue.requests >= GATHERED_WORK:

@@ -27,6 +27,11 @@ class TurnQueue:
         The count includes requests from the client's earlier connections, so reconnecting doesn't
         reset it.
         """
+        self._busy: dict[bytes, int] = {}
+        """The clients that used up their quota in a log entry that has not been applied yet.
+
+        Each value is the number of requests that the client has in such entries.
+        """
         self.requests = 0
         self.size = 0
 
@@ -52,12 +57,9 @@ class TurnQueue:
         return self.requests >= REQUESTS_MAX // 2 or self.size >= BYTES_MAX // 2
 
     @property
-    def is_one_busy_client(self) -> bool:
-        """Whether all queued requests are from one client that has more requests in the log."""
-        link = self._runs[0].link
-        return self.under_way(link) > self.requests and all(
-            run.link.client == link.client for run in self._runs
-        )
+    def has_only_busy_clients(self) -> bool:
+        """Whether every queued request is from a client that already has its quota in the log."""
+        return bool(self._busy) and all(run.link.client in self._busy for run in self._runs)
 
     def add(self, run: TurnRun) -> None:
         """Append a batch of commands to the queue."""
@@ -80,11 +82,11 @@ class TurnQueue:
 
     def applied(self, link: Link, requests: int) -> None:
         """Reduce a client's pending request count after requests are applied or dropped."""
-        left = self._under_way.get(link.client, 0) - requests
-        if left > 0:
-            self._under_way[link.client] = left
-        else:
-            self._under_way.pop(link.client, None)
+        client = link.client
+        if (left := self._under_way.pop(client, 0) - requests) > 0:
+            self._under_way[client] = left
+        if client in self._busy and (left := self._busy.pop(client) - requests) > 0:
+            self._busy[client] = left
 
     def take(self, table: AnyTable) -> tuple[list[TurnRun], int]:
         """Dequeue the requests for the next log entry, and return them with their total cost.
@@ -119,11 +121,22 @@ class TurnQueue:
                 size += RUN_BYTES + len(run.body)
                 taken.append(run)
             runs.extendleft(reversed(late))
-            if late and share == SHARE_MAX:
-                self._move_back({run.link.client for run in late})
+            if share == SHARE_MAX:
+                quotas = left
+                if late:
+                    self._move_back({run.link.client for run in late})
+        if work >= SHARE_MAX:
+            self._mark_busy(taken, quotas)
         self.requests -= sum(run.requests for run in taken)
         self.size -= size
         return taken, work
+
+    def _mark_busy(self, taken: list[TurnRun], quotas: dict[bytes, int]) -> None:
+        """Record which clients used up their quota. `quotas` holds what each client has left."""
+        for run in taken:
+            client = run.link.client
+            if quotas.get(client, SHARE_MAX) <= 0:
+                self._busy[client] = self._busy.get(client, 0) + run.requests
 
     def _move_back(self, clients: set[bytes]) -> None:
         """Move these clients' requests to the back of the queue.

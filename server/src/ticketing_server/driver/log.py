@@ -99,7 +99,7 @@ class EventLog:
     def admit(self, now_s: float, event: str) -> dict[str, Value] | None:
         """Count an event against the rate limit.
 
-        Return None if the event must be suppressed. Otherwise, return the fields to add to its line.
+        Return the fields to add to its log line, or None if the event must be suppressed.
         """
         with self._lock:
             allowance = self._allowances.get(event)

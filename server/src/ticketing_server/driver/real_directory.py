@@ -5,7 +5,8 @@ from __future__ import annotations
 import builtins
 import fcntl
 import os
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from io import FileIO
 from pathlib import Path
 from threading import Lock, Thread
 
@@ -124,19 +125,25 @@ class RealDirectory:
 
     def unlink(self, name: str) -> None:
         """Remove a file. If the file is large, its disk space is freed in the background."""
-        if self.size(name) <= _FREED_PIECE:
-            self._forget(name)
+        self._forget(name)
+        with ExitStack() as stack:
+            file = None
+            # If the file can't be opened for writing, its space is freed all at once instead.
+            with suppress(OSError):
+                if self.size(name) > _FREED_PIECE:
+                    file = stack.enter_context(
+                        FileIO(os.open(name, os.O_RDWR, dir_fd=self._fd), "r+")
+                    )
             os.unlink(name, dir_fd=self._fd)
-            return
-        fd = self._file(name)
-        os.unlink(name, dir_fd=self._fd)
-        # Make the deletion durable first, or a truncated file could reappear after a power failure.
-        self.sync_directory()
-        del self._files[name]
-        with self._freeing_lock:
-            thread = Thread(target=_free, args=(fd, self._freeing), name="freeing", daemon=True)
-            thread.start()
-            self._freeing = thread
+            if file is None:
+                return
+            # Make the deletion durable first, or a truncated file could reappear after a crash.
+            self.sync_directory()
+            with self._freeing_lock:
+                thread = Thread(target=_free, args=(file, self._freeing), name="free", daemon=True)
+                thread.start()
+                self._freeing = thread
+            stack.pop_all()
 
     def sync_directory(self) -> None:
         """Wait until the directory entries are on disk."""
@@ -166,18 +173,18 @@ def _make(path: Path) -> None:
             os.close(fd)
 
 
-def _free(fd: int, previous: Thread | None) -> None:
+def _free(file: FileIO, previous: Thread | None) -> None:
     """Shrink a deleted file step by step, then close it."""
     if previous is not None:
         previous.join()
     # Errors can be ignored, because closing the file frees any remaining space.
-    with suppress(OSError), open(fd, "r+b", buffering=0) as file:
-        status = os.fstat(fd)
+    with suppress(OSError), file:
+        status = os.fstat(file.fileno())
         if status.st_nlink:
             return  # The file has another hard link, which may be part of a backup.
         for size in range(status.st_size - _FREED_PIECE, 0, -_FREED_PIECE):
             file.truncate(size)
-            os.fdatasync(fd)
+            os.fdatasync(file.fileno())
 
 
 def _write(fd: int, offset: int, data: bytes | memoryview) -> None:

@@ -2,12 +2,13 @@
 
 If many deadlines pass at once, each call to `apply` processes only some of them, so that replies to
 clients aren't delayed. The choice is deterministic, so every replica processes the same ones. Until
-the backlog is cleared, a waiter may stay queued slightly too long, but keys are still granted in
-the same order.
+the backlog is cleared, a waiter may stay queued too long, but it never loses its place to a later
+waiter.
 
 Commands never see an expired ticket, even during a backlog. Before a command runs, `_end_overdue`
-removes any expired tickets that hold its keys. Waiters don't have to wait for the whole backlog
-either: `_serve_waiters` looks for the deadlines that affect them, and processes those first.
+removes any expired tickets that hold its keys. In addition, `_serve_waiters` scans the waiters for
+deadlines that affect them, and processes those first. A waiter's delay therefore depends on the
+number of waiters, not on the size of the backlog.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ WORK_PER_TURN = 512
 """The work budget for handling expired deadlines in one call to `apply`.
 
 Work is measured by the number of keys processed. The full budget corresponds to a few milliseconds.
-Any remaining deadlines are left for the next call.
+If deadlines remain, up to half as much again is spent on those that affect waiters. The rest are
+left for the next call.
 """
 WORK_PER_END = 4
 """The base cost of handling one expired deadline. Each key involved adds to the cost."""
