@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from struct import pack
+from struct import Struct, pack
 from typing import NamedTuple
 
 from ticketing_server.protocol import constants_gen as c
@@ -30,6 +30,7 @@ WAITERS = 99_000
 LATE_MS_MAX = 50
 """How long a backlog of expired leases may delay a waiter."""
 _BATCH = 1_000
+_GRANT = Struct("11x8s4x")
 _IDLE_S = 3.0
 _TIMEOUT_S = 30.0
 
@@ -131,6 +132,18 @@ class Connection(_Stream):
         if op != c.REPLY_GRANTED:
             raise ConnectionError(f"not granted: {op} {body!r}")
         return body[8:16]
+
+    def hold_batch(self, first: int, lease_ms: int) -> list[bytes]:
+        """Acquire a batch of consecutively numbered keys, and return their tokens.
+
+        Frames are encoded and decoded in bulk, because the attacker shares the server's CPUs.
+        """
+        head = acquire(1, b"000000", lease_ms=lease_ms)[:-6]
+        self.socket.sendall(b"".join([b"%s%06d" % (head, first + n) for n in range(_BATCH)]))
+        grants = self._read(_BATCH * _GRANT.size)
+        if set(grants[:: _GRANT.size]) != {c.REPLY_GRANTED}:
+            raise ConnectionError(f"not all keys from {first} onwards were granted")
+        return [token for (token,) in _GRANT.iter_unpack(grants)]
 
     def hold_and_release(self, key: bytes) -> tuple[float, float]:
         """Acquire a lock and release it immediately. Return how long each step took, in ms."""
@@ -285,11 +298,8 @@ def leases_end_together(victim: Victim) -> None:
         lease_ms = int(1000 * (end_s - time.monotonic()))
         if lease_ms < 1000:
             sys.exit(f"only {first} of {LEASES} keys were acquired before the leases ran out")
-        places = range(first, first + _BATCH)
-        attacker.send(acquire(place, b"%06d" % place, lease_ms=lease_ms) for place in places)
         # A lease starts when it is granted, so requests must not pile up in the socket buffers.
-        for _ in places:
-            attacker.read_token()
+        attacker.hold_batch(first, lease_ms)
     expired, bystander = 0, None
     while expired < LEASES:
         # Stay connected, so that the server also has to send a notice for every expired lease.
@@ -326,8 +336,7 @@ def release_the_oldest_last(victim: Victim) -> None:
     attacker = Connection(victim.address, 666)
     tokens = []
     for first in range(0, LEASES, _BATCH):
-        attacker.send(acquire(place, b"%06d" % place) for place in range(first, first + _BATCH))
-        tokens += [attacker.read_token() for _ in range(_BATCH)]
+        tokens += attacker.hold_batch(first, 600_000)
     attacker.flood(
         release(tokens[place], b"%06d" % place) for place in reversed(range(LEASES // 2))
     )

@@ -65,7 +65,7 @@ class Sizes(NamedTuple):
     """
 
     first: int = 4 * MIB
-    largest: int = 64 * MIB
+    largest: int = 16 * MIB
 
 
 DEFAULT_SIZES = Sizes()
