@@ -173,6 +173,24 @@ def test_pings_are_answered_at_once() -> None:
     granted(peered.take())
 
 
+def test_keep_alive_pings_keep_a_connection_open_without_a_turn() -> None:
+    network, host = alone()
+    peered, _ = host.welcome(client=1)
+    for _ in range(10):
+        network.run(4 * SECOND)
+        assert host.node.keep_alive(peered.number, network.now)
+    network.run(20 * SECOND)
+    assert not host.node.keep_alive(peered.number, network.now)
+
+
+def test_part_of_a_request_is_never_mistaken_for_a_keep_alive_ping() -> None:
+    network, host = alone()
+    peered, _ = host.welcome(client=1)
+    network.settle()
+    host.feed(peered, requests(1, 1)[:3])
+    assert not host.node.keep_alive(peered.number, network.now)
+
+
 def test_a_full_disk_alone_refuses_requests_until_there_is_room() -> None:
     network, host = alone()
     peered, _ = host.welcome(client=1)

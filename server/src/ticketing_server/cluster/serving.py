@@ -116,6 +116,18 @@ class Serving(ConnectionEngine):
         if taken.closing is not None:
             self._close(fed, taken.closing)
 
+    def keep_alive(self, connection: int, now_ns: int) -> bool:
+        """See `Engine.keep_alive`."""
+        idle = self.connections.get(connection)
+        if idle is None or not idle.serves or idle.closing or idle.out:
+            return False
+        if not isinstance(idle.face, Session) or idle.face.has_partial_frame:
+            return False
+        idle.heard_ns = now_ns
+        self.received_bytes += len(wire.KEEP_ALIVE)
+        self.sent_bytes += len(wire.KEEP_ALIVE)
+        return True
+
     def _queue_unparsed(self, face: Face, link: Link, data: bytes) -> bool:
         """Queue requests as raw bytes for the compiled lock table.
 

@@ -143,6 +143,10 @@ class ConnectionEngine(ABC):
                     drawn, Closing(c.ERROR_TOO_MANY_CONNECTIONS, "too many open handshakes")
                 )
 
+    def keep_alive(self, connection: int, now_ns: int) -> bool:
+        """See `Engine.keep_alive`. Only engines with an expensive `end_turn` use this shortcut."""
+        return False
+
     def eof(self, connection: int) -> None:
         """See `Engine.eof`."""
         ended = self.connections.get(connection)

@@ -243,6 +243,13 @@ class Engine(Protocol):
     def feed(self, connection: int, data: bytes, now_ns: int) -> None:
         """Handle the data from one socket read. Do nothing if the connection is closed."""
 
+    def keep_alive(self, connection: int, now_ns: int) -> bool:
+        """Try to handle a read that consists of `wire.KEEP_ALIVE`, without needing `end_turn`.
+
+        If the result is True, the driver must send the same bytes back. Otherwise, it must pass
+        them to `feed`.
+        """
+
     def part_bytes(self, connection: int) -> int:
         """Return a connection's input limit for this event loop iteration, in bytes.
 

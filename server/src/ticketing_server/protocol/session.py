@@ -207,6 +207,11 @@ class Session:
         proof = auth.proof(secret, self.greeting, client_nonce, fields, leader)
         return wire.welcome(fields, proof, leader)
 
+    @property
+    def has_partial_frame(self) -> bool:
+        """Whether the start of a frame is buffered."""
+        return bool(self._rest)
+
     def take_rest(self) -> bytes:
         """Return any bytes that were received after the hello frame.
 

@@ -65,6 +65,8 @@ def _head(op: int, length: int) -> bytes:
     return bytes((op, length >> 8, length & 255))
 
 
+KEEP_ALIVE = bytes((c.OP_PING, 0, 8)) + bytes(8)
+"""The ping frame that an idle client sends. The reply has the same bytes."""
 GRANTED = _head(c.REPLY_GRANTED, 20)
 NOT_WAITED = bytes(4)
 TIMED_OUT = _head(c.REPLY_TIMED_OUT, 8)
