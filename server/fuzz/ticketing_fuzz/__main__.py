@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
@@ -110,12 +110,13 @@ def main() -> int:
             parser.error("--input goes with one --only")
         return play(targets[0], options.input)
     with ThreadPoolExecutor(options.jobs) as threads:
-        results = list(threads.map(lambda target: fuzz(target, options.seconds), targets))
-    failed = 0
-    for target, result in zip(targets, results, strict=True):
-        if result:
-            failed += 1
-            print(f"\n=== {target.name} ({target.about}) FAILED\n{result}")
+        running = {threads.submit(fuzz, target, options.seconds): target for target in targets}
+        failed = 0
+        for done in as_completed(running):
+            if report := done.result():
+                failed += 1
+                target = running[done]
+                print(f"\n=== {target.name} ({target.about}) FAILED\n{report}", flush=True)
     print(f"\n{len(targets) - failed} passed, {failed} failed")
     return 1 if failed else 0
 
