@@ -1,10 +1,13 @@
-"""Tests how the `attacks` soak test decides whether latency is acceptable."""
+"""Tests the `attacks` soak test's setup, and how it decides whether latency is acceptable."""
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
-from ticketing_conformance.cluster.attackers import ATTACKS
-from ticketing_conformance.cluster.attacks import judge
+from ticketing_conformance.cluster.attackers import ATTACKS, ConnectionV3, acquire_v3
+from ticketing_conformance.cluster.attacks import MODES, judge, serving, victim_of
+from ticketing_server.protocol import constants_v3_gen as v3
 
 
 def test_a_quiet_client_may_wait_rarely(capsys: pytest.CaptureFixture[str]) -> None:
@@ -16,6 +19,13 @@ def test_a_quiet_client_may_wait_rarely(capsys: pytest.CaptureFixture[str]) -> N
 
 def test_a_single_long_wait_is_a_failure() -> None:
     assert not judge("cluster", "cancel_sets", [*[1.0] * 999, 51.0], 10)
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_version_3_attacker_reaches_the_server(mode: str) -> None:
+    with serving(mode, "auto") as server, closing(ConnectionV3(victim_of(server))) as attacker:
+        attacker.send([acquire_v3(1, b"a", b"b")])
+        assert attacker.read_frame()[0] == v3.REPLY_GRANTED_SET
 
 
 def test_every_attack_says_what_it_does() -> None:

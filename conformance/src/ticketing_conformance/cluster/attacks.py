@@ -56,6 +56,15 @@ def serving(mode: str, engine: str) -> Iterator[ServerProcess]:
             yield server
 
 
+def victim_of(server: ServerProcess) -> Victim:
+    """Return the details that an attacker needs to connect to a server."""
+    status = json.loads(server.get("/status"))
+    pinned = FINGERPRINT_STANDALONE
+    if status["mode"] == "cluster":
+        pinned = fingerprint(bytes.fromhex(status["node"]["cluster_id"]))
+    return Victim(server.address, server.v3_address, pinned)
+
+
 def measure(name: str, victim: Victim) -> list[float]:
     """Run an attack, and return the well-behaved client's sorted latencies in ms."""
     took: list[float] = []
@@ -89,10 +98,7 @@ def withstands(server: ServerProcess, name: str, p99_max_ms: float) -> bool:
     """Attack a server, and return whether it stayed responsive and remained the leader."""
     before = json.loads(server.get("/status"))
     mode = before["mode"]
-    pinned = FINGERPRINT_STANDALONE
-    if mode == "cluster":
-        pinned = fingerprint(bytes.fromhex(before["node"]["cluster_id"]))
-    took = measure(name, Victim(server.address, server.v3_address, pinned))
+    took = measure(name, victim_of(server))
     is_good = judge(mode, name, took, p99_max_ms)
     if mode != "memory":
         quick, total = map(float, _SYNCS.findall(server.get("/metrics")))
