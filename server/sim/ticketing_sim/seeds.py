@@ -26,6 +26,7 @@ KEPT = (
     28535462,  # a member with the cluster id but no log never learned that the cluster exists
     2119455962,  # the same bug
     2846230683,  # one write replaced an entry that the reply to the old leader acknowledged
+    1498988226,  # slot 0 lost its disk before every member had received the first entry
 )
 """Seeds that have exposed bugs. When you add one, describe the bug in a comment."""
 _SEEDS = 1 << 32

@@ -162,6 +162,23 @@ def test_nobody_hears_of_a_founding_that_is_not_on_disk() -> None:
     network.leader()
 
 
+def test_founding_completes_if_slot_0_is_lost_after_only_one_member_has_the_entry() -> None:
+    network = Network(3)
+    first, second, third = network.hosts
+    second.syncs = False
+    network.connect()
+    while not third.disk.entries:
+        assert network.step()
+    network.crash(first)
+    network.crash(second)
+    assert not second.disk.entries
+    second.syncs = True
+    network.start(second)
+    network.connect()
+    network.run(5 * SECOND)
+    assert network.leader() in (second, third)
+
+
 def serve(network: Network, client: int) -> int:
     """Acquire a key with a new client and return the token."""
     leader = network.leader()

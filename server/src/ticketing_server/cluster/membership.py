@@ -142,14 +142,19 @@ class Membership:
     def tell(self, now_ns: int) -> list[Found]:
         """Create the cluster if all nodes are ready, and return the messages to send.
 
-        These messages deliver the first log entry to members whose logs are still empty.
+        These messages deliver the first log entry to members whose logs are still empty. Normally,
+        the node in slot 0 sends them. If it is unreachable, any member that has the entry does,
+        because members with empty logs can't help to elect a leader.
         """
         settings, raft = self._settings, self._raft
-        if settings.slot != _FOUNDER or settings.is_durable_alone:
+        if settings.is_durable_alone:
             return []
         if not self._uninformed and self.cluster_id:
             return []
-        if self.is_empty and not self._met:
+        if settings.slot != _FOUNDER:
+            if raft.configuration.holder(_FOUNDER) in self.hellos:
+                return []
+        elif self.is_empty and not self._met:
             self._found_together(now_ns)
         if not self._uninformed or not self.cluster_id:
             return []

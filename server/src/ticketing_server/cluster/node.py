@@ -183,7 +183,7 @@ class ClusterNode(Serving):
             self._install(replica, len(file))
 
     def found(self, message: Found, now_ns: int) -> None:
-        """Handle the cluster creation message from the node in slot 0."""
+        """Handle a message that contains the cluster's first log entry."""
         self.members.found(message, now_ns)
 
     def peer_up(self, hello: PeerHello, now_ns: int) -> None:

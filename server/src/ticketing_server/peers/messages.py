@@ -26,7 +26,7 @@ class PeerHello(NamedTuple):
 
 
 class Found(NamedTuple):
-    """Sent by the node in slot 0 to create a cluster. `entry` is the first log entry."""
+    """Delivers a new cluster's first log entry to a member whose log is still empty."""
 
     sender: int
     to: int
