@@ -193,6 +193,20 @@ def has_joined(service: Service) -> bool:
     return status.leader_slot is not None and status.applied > 0
 
 
+def test_every_node_tells_its_peers_which_cluster_it_has_joined(tmp_path: Path) -> None:
+    """A node stops being empty before it has a cluster id, so it has two changes to report."""
+
+    def peers_agree(service: Service) -> bool:
+        assert service.driver is not None
+        node = service.driver.node
+        ids = [hello.cluster_id for hello in node.members.hellos.values()]
+        return bool(node.cluster_id) and ids == [node.cluster_id] * 2
+
+    with ExitStack() as stack:
+        nodes = [stack.enter_context(node) for node in threads(tmp_path)]
+        eventually(lambda: all(node.call(peers_agree) for node in nodes), "all ids are known")
+
+
 def test_a_leader_whose_disk_hangs_gives_up_the_lead(tmp_path: Path) -> None:
     with ExitStack() as stack:
         nodes = [stack.enter_context(node) for node in threads(tmp_path)]

@@ -212,6 +212,7 @@ class ClusterHost(Host):
         """Check the log entries that the node has applied, and perform the I/O it requested."""
         node, cluster = self.node, self.cluster
         self._check_applied()
+        cluster.raft_checks.revealed(self.node_id, node.cluster_id)
         raft = node.raft
         if raft.role == LEADER and cluster.raft_checks.leads(raft):
             self.world.count("election")

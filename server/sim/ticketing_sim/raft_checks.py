@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import (
     ADD,
+    FOUND,
     REMOVE,
     AppendReply,
     Entry,
@@ -83,6 +84,7 @@ class RaftChecks:
         Replaced nodes are included, because their votes and acknowledgements still count.
         """
         self.leaders: dict[int, int] = {}
+        self._cluster_id = b""
         self._votes: dict[tuple[int, int], int] = {}
         self._seen: dict[tuple[int, int], tuple[Entry, int]] = {}
         self._committed: dict[int, Entry] = {}
@@ -113,6 +115,16 @@ class RaftChecks:
             if message.index > durable.snapshot_index and message.index not in durable.terms:
                 raise Broken(f"{message} leaves, and that entry is not on the disk")
 
+    def revealed(self, node: int, cluster_id: bytes) -> None:
+        """Check that all nodes report the same cluster id, and that it can survive a crash."""
+        if not cluster_id or cluster_id == self._cluster_id:
+            return
+        if self._cluster_id:
+            raise Broken(f"{node:x} is in cluster {cluster_id.hex()}, not {self._cluster_id.hex()}")
+        if not self.durable[node].terms:
+            raise Broken(f"{node:x} reveals cluster {cluster_id.hex()} before saving it")
+        self._cluster_id = cluster_id
+
     def _vote(self, node: int, term: int, candidate: int) -> None:
         if self._votes.setdefault((node, term), candidate) != candidate:
             raise Broken(f"{node:x} votes twice in term {term}")
@@ -120,13 +132,14 @@ class RaftChecks:
     def saved(self, core: Raft, save: Save) -> None:
         """Check Raft's Log Matching property.
 
-        Entries with the same index and term must be identical in all logs.
+        Entries with the same index and term must be identical in all logs. The first entry is
+        checked by `revealed` instead, because slot 0 may lose it in a crash and create another.
         """
         if core.role == LEADER and any(entry.kind in (ADD, REMOVE) for entry in save.entries):
             self._changed(core)
         for entry in save.entries:
             before = core.log.term(entry.index - 1)
-            if before is None:
+            if before is None or entry.kind == FOUND:
                 continue
             known = self._seen.setdefault((entry.index, entry.term), (entry, before))
             if known != (entry, before):

@@ -27,6 +27,7 @@ KEPT = (
     2119455962,  # the same bug
     2846230683,  # one write replaced an entry that the reply to the old leader acknowledged
     1498988226,  # slot 0 lost its disk before every member had received the first entry
+    684752397,  # slot 0 revealed the cluster id, and then lost power before saving it
 )
 """Seeds that have exposed bugs. When you add one, describe the bug in a comment."""
 _SEEDS = 1 << 32

@@ -37,7 +37,7 @@ def empty_node(slot: int = 0, cluster_id: bytes = b"") -> ClusterNode:
 def is_founded(node: ClusterNode) -> bool:
     node.end_turn(1 * SECOND)
     node.take_effects()
-    return bool(node.cluster_id)
+    return not node.is_empty
 
 
 def test_slot_0_founds_when_all_others_are_there_and_empty() -> None:
@@ -148,11 +148,13 @@ def test_a_member_that_met_the_cluster_and_stopped_before_it_had_a_log_is_told_a
 
 
 def test_nobody_hears_of_a_founding_that_is_not_on_disk() -> None:
+    """If peers learned the id of a cluster that slot 0 then forgot, they would never join."""
     network = Network(3)
     network.hosts[0].syncs = False
     network.connect()
     network.settle()
-    assert network.hosts[0].node.cluster_id
+    assert network.hosts[0].unsynced
+    network.connect()  # Exchange the updated hello messages.
     assert not network.hosts[1].node.cluster_id
     network.crash(network.hosts[0])
     network.start(network.hosts[0])

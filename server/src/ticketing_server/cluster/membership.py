@@ -38,8 +38,14 @@ class Membership:
 
     @property
     def cluster_id(self) -> bytes:
-        """The id of this node's cluster, or an empty string if it hasn't joined one yet."""
-        return self._raft.configuration.cluster_id
+        """The id of this node's cluster, or an empty string if it hasn't joined one yet.
+
+        The id stays hidden until the first log entry is on disk. Peers remember the first id that
+        they see. If slot 0 revealed an id and then lost the entry in a crash, it would create a
+        second cluster, which its peers would refuse to join.
+        """
+        raft = self._raft
+        return raft.configuration.cluster_id if raft.stable_index >= _FOUNDING_INDEX else b""
 
     def slot_of(self, node: int) -> int | None:
         """Return a node's slot, or None if the node isn't a member."""
@@ -156,11 +162,7 @@ class Membership:
                 return []
         elif self.is_empty and not self._met:
             self._found_together(now_ns)
-        if not self._uninformed or not self.cluster_id:
-            return []
-        if raft.log.base_index or raft.stable_index < _FOUNDING_INDEX:
-            # The first entry must be on disk before it is sent. Otherwise, this node might create
-            # another cluster after a crash.
+        if not self._uninformed or not self.cluster_id or raft.log.base_index:
             return []
         voters = raft.configuration.voters
         due = [node for node, at_ns in self._uninformed.items() if at_ns <= now_ns]

@@ -241,7 +241,7 @@ class ClusterDriver:
         raft = self.node.raft
         if raft.term != self._led[0] or raft.role != self._led[1] or raft.leader != self._led[2]:
             self._see_leader()
-        if self._told_identity[1]:
+        if not self._told_identity[0]:
             self._tell_identity()
         return self.node.reads_clients
 
