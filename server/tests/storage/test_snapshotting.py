@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from history import CLUSTER, FOUNDING, SMALL, entropy
@@ -80,18 +82,21 @@ def test_reader_holds_nothing(tmp_path: Path, directory: RealDirectory, store: S
     reader.close()
 
 
-def test_cancelled_it_ends_the_process(
-    tmp_path: Path, store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    started: list[asyncio.subprocess.Process] = []
-    create = asyncio.create_subprocess_exec
+@pytest.fixture
+def started(monkeypatch: pytest.MonkeyPatch) -> list[tuple[subprocess.Popen[bytes], Any]]:
+    """Record every subprocess that is started, together with its environment."""
+    found = []
+    create = subprocess.Popen
 
-    async def recorded(*arguments: str, **options: object) -> asyncio.subprocess.Process:
-        started.append(await create(*arguments, **options))  # type: ignore[arg-type]
-        return started[-1]
+    def recorded(*arguments: Any, **options: Any) -> subprocess.Popen[bytes]:
+        found.append((create(*arguments, **options), options["env"]))
+        return found[-1][0]
 
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", recorded)
+    monkeypatch.setattr(subprocess, "Popen", recorded)
+    return found
 
+
+def test_cancelled_it_ends_the_process(tmp_path: Path, store: Store, started: list[Any]) -> None:
     async def cancel() -> None:
         making = asyncio.create_task(make_snapshot(tmp_path, 20))
         while not started:
@@ -101,24 +106,26 @@ def test_cancelled_it_ends_the_process(
             await making
 
     asyncio.run(asyncio.wait_for(cancel(), 60))
-    (child,) = started
+    ((child, _),) = started
     assert child.returncode is not None
     with pytest.raises(ProcessLookupError):
         os.kill(child.pid, 0)
 
 
 def test_secrets_of_the_server_are_not_handed_on(
-    tmp_path: Path, store: Store, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, store: Store, started: list[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    given: dict[str, str] = {}
-    create = asyncio.create_subprocess_exec
-
-    async def recorded(*arguments: str, **options: object) -> asyncio.subprocess.Process:
-        given.update(options["env"])  # type: ignore[call-overload]
-        return await create(*arguments, **options)  # type: ignore[arg-type]
-
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", recorded)
     monkeypatch.setenv("TICKETING_CLUSTER_SECRET", "not for others")
     asyncio.run(make_snapshot(tmp_path, 20))
+    ((_, given),) = started
     assert "PATH" in given
     assert not [name for name in given if name.startswith("TICKETING_")]
+
+
+def test_the_server_is_not_forked(tmp_path: Path, store: Store) -> None:
+    """A fork would stall a large server while the kernel copies its page tables."""
+    uvloop = pytest.importorskip("uvloop", reason="only uvloop forks to start a subprocess")
+    forks: list[None] = []
+    os.register_at_fork(before=lambda: forks.append(None))
+    uvloop.run(make_snapshot(tmp_path, 20))
+    assert not forks

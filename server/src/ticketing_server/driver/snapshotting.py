@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -36,43 +37,40 @@ async def make_snapshot(
     up to `index`, which must already be on disk and applied. If the calling task is cancelled, the
     subprocess is killed.
     """
-    reading, writing = os.pipe()
+    engine = "native" if native else "python"
+    # `Popen` uses vfork. uvloop's subprocess support uses fork, which would stall all clients
+    # while it copies the page tables of a large server.
+    child = subprocess.Popen(
+        (sys.executable, "-m", __name__, os.fspath(path), str(index), engine),
+        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        env=clean_environment(),
+    )  # fmt: skip
+    result = asyncio.get_running_loop().run_in_executor(None, _read_result, child)
     try:
-        child = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", __name__, os.fspath(path), str(index),
-            "native" if native else "python",
-            stdin=asyncio.subprocess.DEVNULL, stdout=writing,
-            stderr=asyncio.subprocess.PIPE, env=clean_environment(),
-        )  # fmt: skip
-    except BaseException:
-        os.close(reading)
+        return await asyncio.shield(result)
+    except asyncio.CancelledError:
+        child.kill()
+        with suppress(SnapshotFailed):
+            await result
         raise
-    finally:
-        os.close(writing)
-    try:
-        output = asyncio.get_running_loop().run_in_executor(None, _read_output, reading)
-        _, problem = await child.communicate()
-    finally:
-        if child.returncode is None:
-            with suppress(ProcessLookupError):
-                child.kill()
-            await child.wait()
-    file, checksum = await output
-    if child.returncode != 0 or not checksum:
-        lines = problem.decode(errors="replace").strip().splitlines()
-        raise SnapshotFailed(lines[-1] if lines else f"exit code {child.returncode}")
-    return file, checksum
 
 
-def _read_output(descriptor: int) -> tuple[bytes, bytes]:
-    """Read the snapshot file and the checksum from the subprocess's pipe.
+def _read_result(child: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
+    """Read the snapshot file and the checksum from the subprocess, and wait for it to exit.
 
     The whole file is read into one buffer in a single call, which releases the GIL. Assembling a
     large file from chunks on the event loop would stall all clients.
     """
-    with open(descriptor, "rb") as pipe:
-        length = int.from_bytes(pipe.read(_LENGTH_BYTES), "big")
-        return pipe.read(length), pipe.read()
+    assert child.stdout is not None
+    assert child.stderr is not None
+    with child:
+        length = int.from_bytes(child.stdout.read(_LENGTH_BYTES), "big")
+        file, checksum = child.stdout.read(length), child.stdout.read()
+        problem = child.stderr.read()
+    if child.returncode != 0 or not checksum:
+        lines = problem.decode(errors="replace").strip().splitlines()
+        raise SnapshotFailed(lines[-1] if lines else f"exit code {child.returncode}")
+    return file, checksum
 
 
 def make_from(directory: Directory, index: int, *, native: bool = False) -> tuple[bytes, bytes]:
