@@ -3,11 +3,20 @@
 #![forbid(unsafe_code)]
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
+use std::mem::take;
 
 /// A time that is later than any deadline.
 pub const NEVER: u64 = 1 << 63;
+/// The maximum number of entries in one heap.
+const HEAP_ENTRIES: usize = 1 << 14;
 const STALE_MIN: usize = 256;
+/// The number of stale entries above which even a large table is cleaned up. In the worst case,
+/// `first_due` has to skip all of them at once, which takes about 10 ms.
+const STALE_MAX: usize = 1 << 17;
+/// The number of entries that `tidy` may check for each unit of work that the table has done. It is
+/// high enough to remove stale entries faster than clients can create them.
+const CHECKS_PER_WORK: usize = 32;
 
 /// This struct is packed, because padding would cost four extra bytes per ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,73 +29,81 @@ pub struct Entry {
     pub item: u32,
 }
 
-/// A heap with lazy deletion: stale entries stay until they reach the top or outnumber the valid
-/// ones. This makes adding and removing items cheap. The caller decides which entries are still
+type Heap = BinaryHeap<Reverse<Entry>>;
+
+/// A priority queue with lazy deletion: stale entries stay until they reach the front or become too
+/// numerous. This makes adding and removing items cheap. The caller decides which entries are still
 /// valid.
+///
+/// The entries are spread over several heaps, which are cleaned up one at a time. Cleaning up a
+/// single heap with millions of entries would stall all clients.
 pub struct Deadlines {
-    heap: BinaryHeap<Reverse<Entry>>,
+    /// The heap that receives new entries.
+    newest: Heap,
+    /// The heaps that have reached `HEAP_ENTRIES` entries, oldest first.
+    older: VecDeque<Heap>,
     /// A lower bound on all deadlines: no item expires before this time.
     pub floor_ns: u64,
 }
 
 impl Deadlines {
     pub fn new() -> Self {
-        Deadlines { heap: BinaryHeap::new(), floor_ns: 0 }
+        Deadlines { newest: Heap::new(), older: VecDeque::new(), floor_ns: 0 }
     }
 
     pub fn add(&mut self, due_ns: u64, order: u64, item: u32) {
-        self.heap.push(Reverse(Entry { due_ns, order, item }));
+        if self.newest.len() == HEAP_ENTRIES {
+            self.older.push_back(take(&mut self.newest));
+        }
+        self.newest.push(Reverse(Entry { due_ns, order, item }));
     }
 
-    /// Return a lower bound on the earliest deadline. The value is exact unless the entry at the
-    /// top of the heap is stale.
+    /// Return a lower bound on the earliest deadline. The value is exact unless the first entry is
+    /// stale.
     pub fn earliest_ns(&self) -> u64 {
-        self.heap.peek().map_or(NEVER, |Reverse(entry)| entry.due_ns.max(self.floor_ns))
+        let firsts = self.older.iter().chain([&self.newest]).filter_map(Heap::peek);
+        firsts.map(|Reverse(entry)| entry.due_ns.max(self.floor_ns)).min().unwrap_or(NEVER)
     }
 
     /// If the earliest deadline has passed, return that deadline and its item's index.
     pub fn first_due(&mut self, now_ns: u64, is_valid: impl Fn(&Entry) -> bool) -> Option<(u64, u32)> {
-        while let Some(Reverse(first)) = self.heap.peek() {
-            let at_ns = first.due_ns.max(self.floor_ns);
-            if at_ns > now_ns {
-                break;
-            }
-            if is_valid(first) {
-                return Some((at_ns, first.item));
-            }
-            self.look_ahead(&is_valid);
-        }
-        None
+        let first = self.first(is_valid)?;
+        let at_ns = first.due_ns.max(self.floor_ns);
+        (at_ns <= now_ns).then_some((at_ns, first.item))
     }
 
-    /// Pop stale entries off the top of the heap, so that `earliest_ns` is exact.
-    pub fn look_ahead(&mut self, is_valid: impl Fn(&Entry) -> bool) {
-        let mut pops_left = STALE_MIN + self.heap.len() / 64;
-        while self.heap.peek().is_some_and(|Reverse(first)| !is_valid(first)) {
-            if pops_left == 0 {
-                // A single pass over the heap is much faster than popping many entries one by one.
-                return self.heap.retain(|Reverse(entry)| is_valid(entry));
+    /// Return the first valid entry. Stale entries ahead of it are removed, so `earliest_ns` is
+    /// exact afterwards.
+    fn first(&mut self, is_valid: impl Fn(&Entry) -> bool) -> Option<Entry> {
+        loop {
+            let heap = self.older.iter_mut().chain([&mut self.newest]).max_by_key(|heap| heap.peek().copied())?;
+            let Reverse(first) = *heap.peek()?;
+            if is_valid(&first) {
+                return Some(first);
             }
-            pops_left -= 1;
-            self.heap.pop();
+            while heap.peek().is_some_and(|Reverse(entry)| !is_valid(entry)) {
+                heap.pop();
+            }
         }
     }
 
-    /// Remove the stale entries if they outnumber the valid ones. `valid` is the number of valid
-    /// entries.
-    pub fn tidy(&mut self, valid: usize, is_valid: impl Fn(&Entry) -> bool) {
-        if self.heap.len() > 2 * valid + STALE_MIN {
-            self.heap.retain(|Reverse(entry)| is_valid(entry));
-            if self.heap.len() > valid + valid / 2 {
-                // Remove duplicates, which arise if a client repeats a request within one batch.
-                let mut entries = std::mem::take(&mut self.heap).into_vec();
-                entries.sort_unstable();
-                entries.dedup();
-                self.heap = entries.into();
+    /// Remove some stale entries if there are too many. `valid` is the number of valid entries, and
+    /// `work` is how much the table has done since the last call.
+    pub fn tidy(&mut self, valid: usize, work: usize, is_valid: impl Fn(&Entry) -> bool) {
+        for _ in 0..=work * CHECKS_PER_WORK / HEAP_ENTRIES {
+            // Count the space that the heaps occupy, so that nearly empty heaps are merged too.
+            let space = self.older.len() * HEAP_ENTRIES + self.newest.len().max(self.newest.capacity() / 8);
+            if space <= valid + valid.min(STALE_MAX) + STALE_MIN {
+                return;
             }
-        }
-        if self.heap.capacity() > 8 * self.heap.len() + 4 * STALE_MIN {
-            self.heap.shrink_to(2 * self.heap.len());
+            let mut entries = self.older.pop_front().unwrap_or_else(|| take(&mut self.newest)).into_vec();
+            entries.retain(|Reverse(entry)| is_valid(entry));
+            // Duplicates arise if a client repeats a request within one batch.
+            entries.sort_by_key(|&Reverse(entry)| entry);
+            entries.dedup();
+            for Reverse(Entry { due_ns, order, item }) in entries {
+                self.add(due_ns, order, item);
+            }
         }
     }
 }

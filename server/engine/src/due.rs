@@ -94,19 +94,18 @@ impl Table {
             || self.waits.first_due(now, valid!(self, wait_end_ns)).is_some()
             || self.graces.first_due(now, valid!(self, grace_end_ns)).is_some()
         {
+            self.serve_quiet_connections(now);
             self.serve_waiters(now);
         }
         self.is_behind = self.next_lease(now).is_some();
-        self.leases.look_ahead(valid!(self, lease));
-        self.waits.look_ahead(valid!(self, wait_end_ns));
-        self.graces.look_ahead(valid!(self, grace_end_ns));
     }
 
     /// Prune stale entries from the deadline heaps.
     pub fn tidy_deadlines(&mut self) {
-        self.leases.tidy(self.tickets.len(), valid!(self, lease));
-        self.waits.tidy(self.waiters.len(), valid!(self, wait_end_ns));
-        self.graces.tidy(self.detached, valid!(self, grace_end_ns));
+        let work = self.work + self.requests;
+        self.leases.tidy(self.tickets.len(), work, valid!(self, lease));
+        self.waits.tidy(self.waiters.len(), work, valid!(self, wait_end_ns));
+        self.graces.tidy(self.detached, work, valid!(self, grace_end_ns));
     }
 
     fn next_lease(&mut self, now: u64) -> Option<(u64, u32)> {

@@ -4,23 +4,15 @@
 #![forbid(unsafe_code)]
 
 use ahash::RandomState;
-use hashbrown::HashTable;
 
+use crate::index::Index;
 use crate::slab::{Slab, NONE};
 
 /// The maximum length of a key that is stored inline. A UUID string fits within this limit.
 const SHORT_BYTES: usize = 38;
-/// The number of shards in the index. They are resized one at a time, because resizing a single
-/// table with a million keys would stall all clients.
-const PARTS: usize = 256;
-/// The minimum capacity of a shard. Lookups are fastest in a table that is mostly empty.
-const PART_ROOM: usize = 56;
-
-/// Choose a shard based on the middle bits of a hash. The lowest and highest bits are avoided
-/// because each shard's hash table uses them internally.
-fn part(hash: u64) -> usize {
-    (hash >> 32) as usize % PARTS
-}
+/// The initial capacity of each shard of the index. Lookups are fastest in a table that is mostly
+/// empty.
+const SHARD_ROOM: usize = 56;
 
 /// A key's bytes. Short keys are stored inline, with no allocation.
 enum Key {
@@ -87,7 +79,7 @@ impl Names {
 
 pub struct Keys {
     slots: Slab<Slot>,
-    index: [HashTable<u32>; PARTS],
+    index: Index<u32>,
     /// The hasher is randomly seeded to prevent hash-flooding attacks. The lock table is still
     /// deterministic, because its behaviour never depends on the index's iteration order.
     hasher: RandomState,
@@ -95,11 +87,7 @@ pub struct Keys {
 
 impl Keys {
     pub fn new() -> Self {
-        Keys {
-            slots: Slab::new(),
-            index: std::array::from_fn(|_| HashTable::with_capacity(PART_ROOM)),
-            hasher: RandomState::new(),
-        }
+        Keys { slots: Slab::new(), index: Index::new(SHARD_ROOM), hasher: RandomState::new() }
     }
 
     /// The number of keys.
@@ -117,7 +105,7 @@ impl Keys {
     }
 
     pub fn find_hashed(&self, hash: u64, key: &[u8]) -> u32 {
-        self.index[part(hash)].find(hash, |&slot| self.slots[slot].key.bytes() == key).copied().unwrap_or(NONE)
+        self.index.find(hash, |&slot| self.slots[slot].key.bytes() == key).copied().unwrap_or(NONE)
     }
 
     /// Add a key that has no slot yet.
@@ -125,7 +113,7 @@ impl Keys {
         let number = self.slots.add(Slot { key: Key::EMPTY, ticket, queue: NONE });
         self.slots[number].key.set(key);
         let (slots, hasher) = (&self.slots, &self.hasher);
-        self.index[part(hash)].insert_unique(hash, number, |&slot| hasher.hash_one(slots[slot].key.bytes()));
+        self.index.add(hash, number, |&slot| hasher.hash_one(slots[slot].key.bytes()));
         number
     }
 
@@ -147,16 +135,9 @@ impl Keys {
 
     /// Remove a slot that has neither a ticket nor a queue.
     pub fn remove(&mut self, hash: u64, number: u32) {
-        let index = &mut self.index[part(hash)];
-        if let Ok(entry) = index.find_entry(hash, |&other| other == number) {
-            entry.remove();
-        }
+        let (slots, hasher) = (&self.slots, &self.hasher);
+        self.index.remove(hash, |&other| other == number, |&slot| hasher.hash_one(slots[slot].key.bytes()));
         self.slots.remove(number);
-        if index.capacity() > 4 * PART_ROOM && index.len() < index.capacity() / 8 {
-            let (slots, hasher) = (&self.slots, &self.hasher);
-            let room = 2 * index.len();
-            index.shrink_to(room, |&slot| hasher.hash_one(slots[slot].key.bytes()));
-        }
     }
 
     pub fn get(&self, number: u32) -> Option<&Slot> {

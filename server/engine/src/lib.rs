@@ -10,6 +10,7 @@ mod counts;
 mod deadlines;
 mod due;
 mod image;
+mod index;
 mod inspect;
 mod keys;
 mod queues;

@@ -2,9 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use ahash::RandomState;
 
 use crate::counts::Op;
+use crate::index::Index;
 use crate::keys::Names;
 use crate::slab::{Slab, NONE};
 
@@ -148,12 +152,63 @@ impl Line {
     }
 }
 
+/// A client id and a request id.
+type Owner = (u64, u64);
+
+/// Finds waiters by client id and request id. Waiters that share both ids are linked through
+/// `Waiter::next_of_request`.
+pub struct Requests {
+    firsts: Index<(Owner, u32)>,
+    hasher: RandomState,
+}
+
+impl Requests {
+    pub fn new() -> Self {
+        Requests { firsts: Index::new(0), hasher: RandomState::new() }
+    }
+
+    pub fn first(&self, owner: Owner) -> Option<u32> {
+        self.firsts.find(self.hasher.hash_one(owner), |it| it.0 == owner).map(|it| it.1)
+    }
+
+    #[inline(always)]
+    pub fn add(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
+        let waiter = &mut waiters[number];
+        let owner = (waiter.client, waiter.request_id);
+        let hash = self.hasher.hash_one(owner);
+        match self.firsts.find_mut(hash, |it| it.0 == owner) {
+            Some((_, first)) => waiter.next_of_request = std::mem::replace(first, number),
+            None => self.firsts.add(hash, (owner, number), |it| self.hasher.hash_one(it.0)),
+        }
+    }
+
+    #[inline(always)]
+    pub fn remove(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
+        let waiter = &waiters[number];
+        let (owner, next) = ((waiter.client, waiter.request_id), waiter.next_of_request);
+        let hash = self.hasher.hash_one(owner);
+        let (_, first) = self.firsts.find_mut(hash, |it| it.0 == owner).expect("a waiter has no request");
+        if *first != number {
+            let mut before = *first;
+            while waiters[before].next_of_request != number {
+                before = waiters[before].next_of_request;
+            }
+            waiters[before].next_of_request = next;
+        } else if next != NONE {
+            *first = next;
+        } else {
+            self.firsts.remove(hash, |it| it.1 == number, |it| self.hasher.hash_one(it.0));
+        }
+    }
+}
+
 /// The queue of waiters for a key. After a failover, waiters still count as attached even if their
 /// clients have not reconnected yet.
 #[derive(Default)]
 pub struct Queue {
-    /// The attached waiters as (sequence number, waiter index) pairs, in arrival order.
-    line: VecDeque<(u64, u32)>,
+    /// The attached waiters by sequence number. This is a tree, because clients can cancel or
+    /// reattach waiters in the middle of a long queue.
+    line: BTreeMap<u64, u32>,
     pub detached: usize,
 }
 
@@ -168,37 +223,23 @@ impl Queue {
 
     /// The first attached waiter, or `NONE`.
     pub fn first(&self) -> u32 {
-        self.line.front().map_or(NONE, |&(_, waiter)| waiter)
+        self.line.first_key_value().map_or(NONE, |(_, &waiter)| waiter)
     }
 
     /// Iterate over the attached waiters whose sequence numbers are greater than `joined`.
     pub fn attached_after(&self, joined: u64) -> impl Iterator<Item = u32> + '_ {
-        let begin = self.line.partition_point(|&(other, _)| other <= joined);
-        self.line.range(begin..).map(|&(_, waiter)| waiter)
+        self.line.range((Excluded(joined), Unbounded)).map(|(_, &waiter)| waiter)
     }
 
     /// Reattach a detached waiter at its original position.
     pub fn attach(&mut self, joined: u64, waiter: u32) {
         self.detached -= 1;
-        if self.line.back().is_none_or(|&(last, _)| last < joined) {
-            self.line.push_back((joined, waiter));
-        } else {
-            let place = self.line.partition_point(|&(other, _)| other < joined);
-            self.line.insert(place, (joined, waiter));
-        }
+        self.line.insert(joined, waiter);
     }
 
     /// Mark a waiter as detached. It can later be reattached at the same position.
     pub fn detach(&mut self, joined: u64) {
         self.detached += 1;
-        if self.line.front().is_some_and(|&(first, _)| first == joined) {
-            self.line.pop_front();
-        } else {
-            let place = self.line.partition_point(|&(other, _)| other < joined);
-            self.line.remove(place);
-        }
-        if self.line.capacity() > 64 && self.line.len() < self.line.capacity() / 8 {
-            self.line.shrink_to(2 * self.line.len());
-        }
+        self.line.remove(&joined);
     }
 }

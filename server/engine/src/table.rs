@@ -6,14 +6,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::hash_map::Entry;
-
 use ahash::{HashMap, HashMapExt};
 
 use crate::counts::{Answer, Counts, End, Event, Op};
 use crate::deadlines::Deadlines;
 use crate::keys::{Keys, Names};
-use crate::queues::{Line, Link, Queue, Waiter};
+use crate::queues::{Line, Link, Queue, Requests, Waiter};
 use crate::slab::{Slab, NONE};
 use crate::wire;
 
@@ -69,9 +67,7 @@ pub struct Table {
     pub queues: Slab<Queue>,
     pub waiters: Slab<Waiter>,
     pub line: Line,
-    /// Maps each (client id, request id) pair to the head of a linked list of waiters with those
-    /// ids.
-    pub waiting: HashMap<(u64, u64), u32>,
+    pub waiting: Requests,
     pub links: Slab<Link>,
     /// The current term's connections, keyed by connection number.
     pub connections: HashMap<u64, u32>,
@@ -118,7 +114,7 @@ impl Table {
             queues: Slab::new(),
             waiters: Slab::new(),
             line: Line::new(),
-            waiting: HashMap::new(),
+            waiting: Requests::new(),
             links: Slab::new(),
             connections: HashMap::new(),
             clients: HashMap::new(),
@@ -301,7 +297,6 @@ impl Table {
     /// to a connection.
     #[inline(always)]
     pub fn take_place(&mut self, waiter: Waiter) -> u32 {
-        let owner = (waiter.client, waiter.request_id);
         self.work += waiter.keys.slots().len();
         self.waiting_sets += usize::from(waiter.is_of_set());
         self.detached += 1;
@@ -312,16 +307,14 @@ impl Table {
             self.queues[self.keys[slot].queue].detached += 1;
         }
         let number = self.waiters.add(waiter);
-        let next = self.waiting.insert(owner, number).unwrap_or(NONE);
-        self.waiters[number].next_of_request = next;
+        self.waiting.add(&mut self.waiters, number);
         self.line.add(&mut self.waiters, number);
         number
     }
 
     /// Return the waiters with this client id and request id.
     pub fn waiters_of(&self, client: u64, request_id: u64) -> impl Iterator<Item = u32> + '_ {
-        let first = self.waiting.get(&(client, request_id)).copied();
-        std::iter::successors(first, |&number| {
+        std::iter::successors(self.waiting.first((client, request_id)), |&number| {
             let next = self.waiters[number].next_of_request;
             (next != NONE).then_some(next)
         })
@@ -394,6 +387,7 @@ impl Table {
             self.pass_over(number);
         }
         self.line.remove(&mut self.waiters, number);
+        self.waiting.remove(&mut self.waiters, number);
         let waiter = self.waiters.remove(number);
         self.work += waiter.keys.slots().len();
         self.detached -= 1;
@@ -401,7 +395,6 @@ impl Table {
         if self.next_look == number {
             self.next_look = waiter.after;
         }
-        self.forget_request(&waiter, number);
         for &slot in waiter.keys.slots() {
             let queue = self.keys[slot].queue;
             self.queues[queue].detached -= 1;
@@ -411,27 +404,6 @@ impl Table {
             }
         }
         waiter
-    }
-
-    #[inline(always)]
-    fn forget_request(&mut self, waiter: &Waiter, number: u32) {
-        let owner = (waiter.client, waiter.request_id);
-        let Entry::Occupied(mut entry) = self.waiting.entry(owner) else { panic!("a waiter has no request") };
-        let first = *entry.get();
-        if first != number {
-            let mut before = first;
-            while self.waiters[before].next_of_request != number {
-                before = self.waiters[before].next_of_request;
-            }
-            self.waiters[before].next_of_request = waiter.next_of_request;
-        } else if waiter.next_of_request == NONE {
-            entry.remove();
-            if self.waiting.capacity() > 1024 && self.waiting.len() < self.waiting.capacity() / 8 {
-                self.waiting.shrink_to(2 * self.waiting.len());
-            }
-        } else {
-            entry.insert(waiter.next_of_request);
-        }
     }
 
     /// Remove the table entries for keys that are free and have no waiters.

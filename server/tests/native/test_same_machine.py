@@ -157,6 +157,41 @@ def test_both_leave_the_same_leases_for_the_next_turn(seed: int) -> None:
     run(seed, 100, MANY_KEYS)
 
 
+def test_both_expire_a_large_table_in_the_same_order() -> None:
+    """The compiled table spreads this many deadlines over several heaps."""
+    count, draw = 40_000, Random(1)
+    replicas = Replica(), Replica(native=True)
+    link = Link(1, 1, b"a client")
+
+    def apply(payload: bytes, kind: int = BATCH) -> None:
+        entry = Entry(replicas[0].index + 1, 1, kind, replicas[0].stamp + 1_000_000, payload)
+        for replica in replicas:
+            replica.apply(entry)
+            replica.forget_events()
+        assert replicas[0].checksum == replicas[1].checksum
+
+    def send(requests: list[bytes]) -> None:
+        for first in range(0, len(requests), 500):
+            apply(encode([frames(link, b"".join(requests[first : first + 500]), [])]))
+
+    def lease(least_ms: int) -> bytes:
+        return pack(">I", least_ms + draw.randrange(300))
+
+    apply(encode_noop(Limits(), 0, 0), NOOP)
+    apply(encode([connect(link)]))
+    tickets = [(pack(">Q", 1 + number), b"%d" % number) for number in range(count)]
+    send([frame(wire.ACQUIRE, 1, bytes(4) + lease(300), key) for _, key in tickets])
+    for least_ms in (300, 400):
+        draw.shuffle(tickets)
+        send([frame(wire.EXTEND, 1, token, lease(least_ms) + key) for token, key in tickets])
+    send([frame(wire.RELEASE, 1, token, key) for token, key in tickets[::2]])
+    assert replicas[0].table.tickets == count // 2
+    assert replicas[0].dump() == replicas[1].dump()
+    while replicas[0].table.tickets:
+        apply(b"")
+    assert replicas[0].dump() == replicas[1].dump()
+
+
 def random_bytes(draw: Random) -> bytes:
     """Return random bytes.
 

@@ -1,0 +1,52 @@
+//! A hash table that grows and shrinks in small steps.
+
+#![forbid(unsafe_code)]
+
+use hashbrown::HashTable;
+
+/// The number of shards. They are resized one at a time, because resizing a single table with a
+/// million items would stall all clients.
+const SHARDS: usize = 256;
+/// A shard of up to this size never shrinks.
+const SMALL_BYTES: usize = 1024;
+
+/// A sharded hash table. The caller hashes and compares the items.
+pub struct Index<T> {
+    shards: [HashTable<T>; SHARDS],
+}
+
+/// Choose a shard based on the middle bits of a hash. The lowest and highest bits are avoided
+/// because each shard's hash table uses them internally.
+fn shard(hash: u64) -> usize {
+    (hash >> 32) as usize % SHARDS
+}
+
+impl<T> Index<T> {
+    /// Create an index with room for `room` items in each shard.
+    pub fn new(room: usize) -> Self {
+        Index { shards: std::array::from_fn(|_| HashTable::with_capacity(room)) }
+    }
+
+    pub fn find(&self, hash: u64, is_it: impl Fn(&T) -> bool) -> Option<&T> {
+        self.shards[shard(hash)].find(hash, is_it)
+    }
+
+    pub fn find_mut(&mut self, hash: u64, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
+        self.shards[shard(hash)].find_mut(hash, is_it)
+    }
+
+    /// Add an item that isn't in the index yet.
+    pub fn add(&mut self, hash: u64, item: T, hash_of: impl Fn(&T) -> u64) {
+        self.shards[shard(hash)].insert_unique(hash, item, hash_of);
+    }
+
+    pub fn remove(&mut self, hash: u64, is_it: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) {
+        let shard = &mut self.shards[shard(hash)];
+        if let Ok(entry) = shard.find_entry(hash, is_it) {
+            entry.remove();
+        }
+        if shard.capacity() * size_of::<T>() > SMALL_BYTES && shard.len() < shard.capacity() / 8 {
+            shard.shrink_to(2 * shard.len(), hash_of);
+        }
+    }
+}
