@@ -106,13 +106,28 @@ class NaiveTable:
         while self.work < self.work_per_turn and self.do_next(now):
             pass
         if any(at <= now and item is not None for (at, *_), item in self.due()):
+            self.serve_quiet_connections(now)
             self.serve_waiters(now)
         self.is_behind = any(self.lease_end(ticket) <= now for ticket in self.tickets)
 
+    def serve_quiet_connections(self, now: int) -> None:
+        """Serve every connection, because the model's connections all have few waiters."""
+        names = {w.link for w in self.waiters if w.link is not None and not w.is_held_back}
+        links = sorted(names, key=lambda name: int(name.split(".")[1]))
+        first = now // MS * 0x9E3779B97F4A7C15 % 2**64 * len(links) // 2**64
+        work_max = self.work + self.work_per_turn // 4
+        for link in links[first:] + links[:first]:
+            for waiter in [w for w in self.waiters if w.link == link and not w.is_held_back]:
+                while (
+                    waiter in self.waiters and self.work < work_max and self.expire_for(waiter, now)
+                ):
+                    self.work += 4
+
     def serve_waiters(self, now: int) -> None:
+        work_max = self.work + self.work_per_turn // 4
         if not self.look_below:
             self.look_at_all()
-        while self.look_below and self.work < self.work_per_turn * 3 // 2:
+        while self.look_below and self.work < work_max:
             left = [w for w in self.waiters if self.next_look <= w.joined < self.look_below]
             if left and self.expire_for(left[0], now):
                 self.work += 4

@@ -25,7 +25,7 @@ from ticketing_server.protocol.wire import (
     RELEASED,
     TIMED_OUT,
 )
-from ticketing_server.table.due import WORK_PER_END, WORK_PER_TURN
+from ticketing_server.table.due import FEW_WAITERS, WORK_PER_END, WORK_PER_TURN
 from ticketing_server.table.image import dump, load
 from ticketing_server.table.lock_table import LockTable
 from ticketing_server.table.queues import Link
@@ -89,11 +89,13 @@ def test_the_key_of_a_lease_that_is_over_goes_to_who_waits_first() -> None:
     ("lease_ms", "wait_ms", "reply"),
     [(501, FOREVER, GRANTED), (501, 501, GRANTED), (502, 501, TIMED_OUT), (9_000, 501, TIMED_OUT)],
 )
+@pytest.mark.parametrize("other_waiters", [0, MANY])
 def test_a_backlog_of_expired_leases_does_not_delay_a_waiter(
-    lease_ms: int, wait_ms: int, reply: bytes
+    lease_ms: int, wait_ms: int, reply: bytes, other_waiters: int
 ) -> None:
     """The reply depends on which came first: the end of the holder's lease, or the timeout."""
     bench = Bench()
+    bench.apply([bench.acquire(b"busy") for _ in range(other_waiters)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     bench.apply([bench.acquire(b"k", lease_ms=lease_ms)])
     other = Link(0, 2, b"client02")
@@ -102,6 +104,35 @@ def test_a_backlog_of_expired_leases_does_not_delay_a_waiter(
     assert bench.apply([], other) == b""
     bench.now += 2 * MS
     assert bench.apply([], other)[:3] == reply
+    assert bench.table.tickets > MANY // 2
+
+
+def test_during_a_backlog_every_connection_gets_its_turn() -> None:
+    """There are too many connections to check at once, and only the last one has to be served."""
+    bench = Bench()
+    bench.apply([bench.acquire(b"busy") for _ in range(MANY)])
+    bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
+    for number in range(2, WORK_PER_TURN):
+        link = Link(0, number, b"%08d" % number)
+        bench.apply([CONNECT_COMMAND, bench.acquire(b"busy")], link)
+    bench.apply([bench.acquire(LAST)], link)
+    bench.now += 500 * MS
+    replies = b""
+    for _ in range(10):
+        replies += bench.apply([], link)
+        bench.now += MS
+    assert replies[:3] == GRANTED
+    assert bench.table.tickets > MANY // 2
+
+
+def test_during_a_backlog_a_connection_with_many_waiters_is_served_too() -> None:
+    bench = Bench()
+    bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
+    other = Link(0, 2, b"client02")
+    waits = [bench.acquire(b"busy") for _ in range(FEW_WAITERS + 1)]
+    bench.apply([CONNECT_COMMAND, *waits, bench.acquire(LAST)], other)
+    bench.now += 500 * MS
+    assert b"".join(bench.apply([], other) for _ in range(5))[:3] == GRANTED
     assert bench.table.tickets > MANY // 2
 
 

@@ -13,6 +13,9 @@ use crate::wire::SET_KEYS_MAX;
 
 const WORK_PER_TURN: usize = 512;
 const WORK_PER_END: usize = 4;
+const FEW_WAITERS: usize = 128;
+/// The multiplier for Fibonacci hashing: 2^64 divided by the golden ratio.
+const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 /// The exclusive upper limit on a new term's minimum token. The minimum is derived from the clock,
 /// so a value this high indicates a faulty clock and is ignored.
 const TOKEN_FLOOR_END: u64 = 1 << 63;
@@ -180,14 +183,51 @@ impl Table {
         }
     }
 
-    // Scanning all waiters
+    // Scanning waiters
+
+    /// During a backlog, process the deadlines that affect connections with few waiters.
+    fn serve_quiet_connections(&mut self, now: u64) {
+        let is_quiet = |&(_, link): &(u64, u32)| (1..=FEW_WAITERS).contains(&self.links[link].waiters);
+        let mut links: Vec<_> =
+            self.connections.iter().map(|(&number, &link)| (number, link)).filter(is_quiet).collect();
+        links.sort_unstable();
+        let first = (u128::from((now / MS).wrapping_mul(GOLDEN)) * links.len() as u128) >> 64;
+        links.rotate_left(first as usize);
+        let work_max = self.work + WORK_PER_TURN / 4;
+        for (_, link) in links {
+            for number in self.waiters_of_link(link) {
+                while self.waiters.get(number).is_some() {
+                    if self.work >= work_max {
+                        return;
+                    }
+                    if !self.expire_for(number, now) {
+                        break;
+                    }
+                    self.work += WORK_PER_END;
+                }
+            }
+        }
+    }
+
+    /// Return a connection's waiters in arrival order.
+    fn waiters_of_link(&self, link: u32) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        let mut number = self.links[link].first_waiter;
+        while number != NONE {
+            numbers.push(number);
+            number = self.waiters[number].next_of_link;
+        }
+        numbers.sort_unstable_by_key(|&number| self.waiters[number].joined);
+        numbers
+    }
 
     /// During a backlog, scan the waiters and process the deadlines that affect them.
     fn serve_waiters(&mut self, now: u64) {
+        let work_max = self.work + WORK_PER_TURN / 4;
         if self.look_below == 0 {
             self.look_at_all();
         }
-        while self.look_below > 0 && self.work < WORK_PER_TURN * 3 / 2 {
+        while self.look_below > 0 && self.work < work_max {
             let number = self.next_look;
             if number != NONE && self.waiters[number].joined < self.look_below && self.expire_for(number, now) {
                 self.work += WORK_PER_END;

@@ -385,7 +385,7 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/native.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 3;
+    const INTERFACE: u32 = 4;
 
     #[pymodule_export]
     use super::inspect::{counts, is_used, keys, queue, sizes, slot_of, ticket_of, waiters, waiters_of};

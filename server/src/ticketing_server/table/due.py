@@ -6,13 +6,14 @@ the backlog is cleared, a waiter may stay queued too long, but it never loses it
 waiter.
 
 Commands never see an expired ticket, even during a backlog. Before a command runs, `_end_overdue`
-removes any expired tickets that hold its keys. In addition, `_serve_waiters` scans the waiters for
-deadlines that affect them, and processes those first. A waiter's delay therefore depends on the
-number of waiters, not on the size of the backlog.
+removes any expired tickets that hold its keys. In addition, the table checks the waiters for
+deadlines that affect them, and processes those first. Connections with few waiters are checked
+separately, so that they don't have to wait while the table checks a connection with many waiters.
 """
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import Any
 
 from ticketing_server.protocol import constants_gen as c
@@ -30,7 +31,11 @@ left for the next call.
 """
 WORK_PER_END = 4
 """The base cost of handling one expired deadline. Each key involved adds to the cost."""
+FEW_WAITERS = 128
+"""The highest number of waiters that a connection can have and still count as quiet."""
 
+_GOLDEN = 0x9E3779B97F4A7C15
+"""The multiplier for Fibonacci hashing: 2**64 divided by the golden ratio."""
 _RESTART_GRACE = object()
 _FAILOVER_GRACE = object()
 
@@ -131,6 +136,7 @@ class TimedTable(TableState):
         while self._work < WORK_PER_TURN and self._do_next(now_ns):
             pass
         if any(kind.first_due(now_ns) is not None for kind in kinds):
+            self._serve_quiet_connections(now_ns)
             self._serve_waiters(now_ns)
         self._is_behind = self._leases.first_due(now_ns) is not None
         for kind in kinds:
@@ -189,17 +195,37 @@ class TimedTable(TableState):
             if self._leases.first_due(now) is not None:
                 self._lease_over(self._leases.take_first(), now)
 
-    # Scanning all waiters
+    # Scanning waiters
+
+    def _serve_quiet_connections(self, now: int) -> None:
+        """During a backlog, process the deadlines that affect connections with few waiters.
+
+        This gets an additional quarter of the work budget, which may not cover every connection.
+        The starting point is a hash of the time, so it keeps changing, but all replicas agree.
+        """
+        links = [link for link in self.connections.values() if 0 < len(link.waiters) <= FEW_WAITERS]
+        links.sort(key=attrgetter("number"))
+        first = (now // MS * _GOLDEN % (1 << 64) * len(links)) >> 64
+        work_max = self._work + WORK_PER_TURN // 4
+        for link in links[first:] + links[:first]:
+            for joined in sorted(link.waiters):
+                while joined in link.waiters:
+                    if self._work >= work_max:
+                        return
+                    if not self._expire_for(link.waiters[joined], now):
+                        break
+                    self._work += WORK_PER_END
 
     def _serve_waiters(self, now: int) -> None:
         """During a backlog, scan the waiters and process the deadlines that affect them.
 
         Clearing a million expired leases takes many seconds, which is too long for a client that is
-        waiting for one of them. The scan gets an additional half of the work budget.
+        waiting for one of them. The scan gets an additional quarter of the work budget.
         """
+        work_max = self._work + WORK_PER_TURN // 4
         if not self._look_below:
             self._look_at_all()
-        while self._look_below and self._work < WORK_PER_TURN * 3 // 2:
+        while self._look_below and self._work < work_max:
             waiter = self._next_look
             if waiter.joined < self._look_below and self._expire_for(waiter, now):
                 self._work += WORK_PER_END

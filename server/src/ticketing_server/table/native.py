@@ -19,7 +19,7 @@ from ticketing_server.table.queues import Waiter
 from ticketing_server.table.reports import Event, Histogram, TableCounts
 from ticketing_server.table.state import Ticket
 
-INTERFACE = 3
+INTERFACE = 4
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
