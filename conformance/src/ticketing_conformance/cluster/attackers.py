@@ -292,7 +292,18 @@ def take_over(victim: Victim) -> None:
 
 def leases_end_together(victim: Victim) -> None:
     """Acquire `LEASES` keys, with leases that all expire in the same second."""
+    _let_leases_end(Connection(victim.address, 666), victim)
+
+
+def leases_end_with_waiters(victim: Victim) -> None:
+    """Do the same as `leases_end_together`, while many of the attacker's requests are queued."""
     attacker = Connection(victim.address, 666)
+    attacker.send(acquire(number, b"k") for number in range(2, WAITERS))
+    attacker.read_token()
+    _let_leases_end(attacker, victim)
+
+
+def _let_leases_end(attacker: Connection, victim: Victim) -> None:
     end_s = time.monotonic() + TOGETHER_S
     for first in range(0, LEASES, _BATCH):
         lease_ms = int(1000 * (end_s - time.monotonic()))
@@ -334,12 +345,54 @@ def release_the_oldest_last(victim: Victim) -> None:
     million stale entries at once.
     """
     attacker = Connection(victim.address, 666)
-    tokens = []
-    for first in range(0, LEASES, _BATCH):
-        tokens += attacker.hold_batch(first, 600_000)
+    tokens = _hold_all(attacker)
     attacker.flood(
         release(tokens[place], b"%06d" % place) for place in reversed(range(LEASES // 2))
     )
+
+
+def extend_and_release_all(victim: Victim) -> None:
+    """Acquire `LEASES` keys, extend every lease, and then release them all, in scattered order.
+
+    Each of these requests leaves a stale deadline behind, and the order defeats the CPU's caches.
+    """
+    attacker = Connection(victim.address, 666)
+    tokens = _hold_all(attacker)
+
+    def frames() -> Iterator[bytes]:
+        for place in _scattered(LEASES):
+            yield _frame(c.OP_EXTEND, pack(">Q8sI", 1, tokens[place], 900_000) + b"%06d" % place)
+        for place in _scattered(LEASES):
+            yield release(tokens[place], b"%06d" % place)
+
+    attacker.flood(frames())
+
+
+def fill_all_queues(victim: Victim) -> None:
+    """Queue almost a million requests with timeouts, then cancel them in scattered order."""
+    attacker = Connection(victim.address, 666)
+    count = 10 * WAITERS
+
+    def frames() -> Iterator[bytes]:
+        for number in range(count):
+            yield acquire(1 + number, b"%d" % (number % 10), wait_ms=600_000)
+        for number in _scattered(count):
+            yield _frame(c.OP_CANCEL, pack(">QQ", 1 << 32, 1 + number) + b"%d" % (number % 10))
+
+    attacker.flood(frames())
+
+
+def _hold_all(attacker: Connection) -> list[bytes]:
+    """Acquire `LEASES` keys, and return their tokens."""
+    tokens = []
+    for first in range(0, LEASES, _BATCH):
+        tokens += attacker.hold_batch(first, 600_000)
+    return tokens
+
+
+def _scattered(count: int) -> Iterator[int]:
+    """Yield every number below `count` once, taking large steps of a prime length."""
+    return (number * 104_729 % count for number in range(count))
 
 
 ATTACKS: dict[str, Callable[[Victim], None]] = {
@@ -356,7 +409,10 @@ ATTACKS: dict[str, Callable[[Victim], None]] = {
         releases_that_grant_sets,
         cancel_sets,
         take_over,
+        fill_all_queues,
         leases_end_together,
+        leases_end_with_waiters,
         release_the_oldest_last,
+        extend_and_release_all,
     )
 }

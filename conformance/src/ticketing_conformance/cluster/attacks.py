@@ -43,8 +43,8 @@ _SYNCS = re.compile(r'wal_fsync_duration_seconds_bucket\{le="(?:0\.025|\+Inf)"\}
 @contextmanager
 def serving(mode: str, engine: str) -> Iterator[ServerProcess]:
     """Start a server or a cluster, and yield the process that serves clients."""
-    # The well-behaved client needs one key in addition to the attacker's keys.
-    settings = {"engine": engine, "listen_v3": "127.0.0.1:0", "max_held_keys": str(LEASES + 1)}
+    # Allow one more key for the well-behaved client, and one for the attacker to wait for.
+    settings = {"engine": engine, "listen_v3": "127.0.0.1:0", "max_held_keys": str(LEASES + 2)}
     if mode == "cluster":
         with running_cluster(3, **settings) as cluster:
             yield cluster.nodes[cluster.leader()]
