@@ -241,6 +241,21 @@ def test_a_founded_node_is_told_again_and_one_of_another_cluster_is_left() -> No
     run(test)
 
 
+@pytest.mark.parametrize("slot", [0, 1])
+def test_an_identity_that_changes_during_the_handshake_is_sent_again(slot: int) -> None:
+    def join_after_both_hellos(node: Node) -> None:
+        early = iter([(b"", True)] * 2)
+        if node.slot == slot:
+            node.identity = lambda: next(early, (CLUSTER, False))  # type: ignore[method-assign]
+
+    async def test() -> None:
+        async with nodes(change=join_after_both_hellos) as made:
+            other = made[1 - slot]
+            await until(lambda: [it.cluster_id for it in other.peers.up().values()] == [CLUSTER])
+
+    run(test)
+
+
 def test_what_is_sent_as_soon_as_a_pair_is_up_arrives() -> None:
     """A message is not lost if it is sent immediately after two peers connect.
 

@@ -38,7 +38,7 @@ class Membership:
 
     @property
     def cluster_id(self) -> bytes:
-        """The id of this node's cluster, or an empty string if it hasn't joined one yet.
+        """The id of this node's cluster, or an empty string if it hasn't saved one yet.
 
         The id stays hidden until the first log entry is on disk. Peers remember the first id that
         they see. If slot 0 revealed an id and then lost the entry in a crash, it would create a

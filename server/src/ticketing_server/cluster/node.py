@@ -273,7 +273,7 @@ class ClusterNode(Serving):
 
     @property
     def cluster_id(self) -> bytes:
-        """The id of this node's cluster, or an empty string if it hasn't joined one yet."""
+        """The id of this node's cluster, or an empty string if it hasn't saved one yet."""
         return self.members.cluster_id
 
     @property

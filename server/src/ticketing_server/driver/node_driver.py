@@ -111,7 +111,7 @@ class ClusterDriver:
         self.node.before_applying = self._carry_out
         self._making_since_s: float | None = None
         self._met = self._identity.cluster_id
-        self._told_identity = self.identity()
+        self._announced_identity = self.identity()
         self._led: tuple[int, str, int | None] = (0, "", None)
         self._last_leader: tuple[int, int] = (0, 0)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -241,8 +241,9 @@ class ClusterDriver:
         raft = self.node.raft
         if raft.term != self._led[0] or raft.role != self._led[1] or raft.leader != self._led[2]:
             self._see_leader()
-        if not self._told_identity[0]:
-            self._tell_identity()
+        cluster_id, _ = self._announced_identity
+        if not cluster_id:
+            self._announce_identity()
         return self.node.reads_clients
 
     def _carry_out(self) -> None:
@@ -389,10 +390,10 @@ class ClusterDriver:
         level = "info" if name == "peer_up" else "warning"
         self._log("error" if fields.get("reason") == "double" else level, name, fields, text)
 
-    def _tell_identity(self) -> None:
+    def _announce_identity(self) -> None:
         identity = self.identity()
-        if identity != self._told_identity:
-            self._told_identity = identity
+        if identity != self._announced_identity:
+            self._announced_identity = identity
             if self.peers is not None:
                 self.peers.identity_changed()
 

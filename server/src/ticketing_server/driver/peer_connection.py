@@ -109,6 +109,11 @@ class Channel(asyncio.Protocol):
             raise RuntimeError("no hello has arrived yet")
         return self._handshake.peer
 
+    def has_presented(self, identity: tuple[bytes, bool]) -> bool:
+        """Return whether this node presented `identity` in the handshake."""
+        own = self._handshake.own
+        return own is not None and (own.cluster_id, own.is_empty) == identity
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the handshake if this node opened the connection."""
         self.transport = transport

@@ -300,6 +300,9 @@ class Peers:
         if self.check_identity(pair):
             self._unreachable.pop(pair.slot, None)
             self.event("peer_up", pair.control.where, "", slot=pair.slot)
+            if not pair.control.has_presented(identity := self.host.identity()):
+                # This node's identity changed during the handshake.
+                pair.send_identity(*identity)
             self.host.peer_up(pair.hello)
             other.take_early()
 

@@ -205,7 +205,8 @@ class Handshake:
         self._make_hello = hello
         self._secrets = tuple(secrets)
         self._dialed = dialed
-        self._own: Hello | None = None
+        self.own: Hello | None = None
+        """The details and identity that this node presents, or None until it has sent a hello."""
         self._opening: Opening | None = None
         self._transcript = b""
         self._is_proven = False
@@ -226,8 +227,8 @@ class Handshake:
         if self._dialed is None:
             return b""
         channel, pair, slot = self._dialed
-        self._own = self._make_hello(channel, pair)._replace(wanted_slot=slot)
-        return frame(HELLO, self._own.opening())
+        self.own = self._make_hello(channel, pair)._replace(wanted_slot=slot)
+        return frame(HELLO, self.own.opening())
 
     def receive(self, received: Frame) -> bytes:
         """Handle a frame and return the reply. Raise `Refused` to reject the connection."""
@@ -235,16 +236,16 @@ class Handshake:
             raise refused_by_peer(received)
         if received.kind == HELLO and self._opening is None:
             return self._on_hello(received.body)
-        if received.kind == PROOF and self._own and self._opening and not self.is_done:
-            return self._on_proof(received.body, self._own, self._opening)
+        if received.kind == PROOF and self.own and self._opening and not self.is_done:
+            return self._on_proof(received.body, self.own, self._opening)
         raise Refused("no_peer", f"a frame of kind {received.kind} came before the proof")
 
     def _on_hello(self, body: bytes) -> bytes:
         opening = decode_opening(body)
-        own = self._own or self._make_hello(opening.channel, opening.pair)
+        own = self.own or self._make_hello(opening.channel, opening.pair)
         if (opening.channel, opening.pair) != (own.channel, own.pair):
             raise Refused("no_peer", "the peer's answer belongs to another connection")
-        self._own, self._opening = own, opening
+        self.own, self._opening = own, opening
         hellos = (own.opening(), body) if self._dialed is not None else (body, own.opening())
         self._transcript = b"".join(frame(HELLO, hello) for hello in hellos)
         if self._dialed is None:
