@@ -10,6 +10,7 @@ import asyncio
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -50,7 +51,7 @@ async def make_snapshot(
         return await asyncio.shield(result)
     except asyncio.CancelledError:
         child.kill()
-        with suppress(SnapshotFailed):
+        with suppress(Exception):
             await result
         raise
 
@@ -63,12 +64,13 @@ def _read_result(child: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
     """
     assert child.stdout is not None
     assert child.stderr is not None
-    with child:
+    with child, ThreadPoolExecutor(1) as reader:
+        # Read both pipes at once, so that the subprocess can't block on a full one.
+        problem = reader.submit(child.stderr.read)
         length = int.from_bytes(child.stdout.read(_LENGTH_BYTES), "big")
         file, checksum = child.stdout.read(length), child.stdout.read()
-        problem = child.stderr.read()
     if child.returncode != 0 or not checksum:
-        lines = problem.decode(errors="replace").strip().splitlines()
+        lines = problem.result().decode(errors="replace").strip().splitlines()
         raise SnapshotFailed(lines[-1] if lines else f"exit code {child.returncode}")
     return file, checksum
 
