@@ -14,9 +14,11 @@ const STALE_MIN: usize = 256;
 /// The number of stale entries above which even a large table is cleaned up. In the worst case,
 /// `first_due` has to skip all of them at once, which takes about 10 ms.
 const STALE_MAX: usize = 1 << 17;
-/// The number of entries that `tidy` may check for each unit of work that the table has done. It is
-/// high enough to remove stale entries faster than clients can create them.
-const CHECKS_PER_WORK: usize = 32;
+/// `tidy` cleans up one heap, plus one more for each time the table has done this much work. This
+/// removes stale entries faster than clients can create them.
+const WORK_PER_HEAP: usize = 512;
+/// The maximum number of heaps that `tidy` cleans up in one call.
+const TIDIED_HEAPS_MAX: usize = 8;
 
 /// This struct is packed, because padding would cost four extra bytes per ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +42,7 @@ type Heap = BinaryHeap<Reverse<Entry>>;
 pub struct Deadlines {
     /// The heap that receives new entries.
     newest: Heap,
-    /// The heaps that have reached `HEAP_ENTRIES` entries, oldest first.
+    /// The heaps that no longer receive entries, oldest first.
     older: VecDeque<Heap>,
     /// A lower bound on all deadlines: no item expires before this time.
     pub floor_ns: u64,
@@ -90,7 +92,7 @@ impl Deadlines {
     /// Remove some stale entries if there are too many. `valid` is the number of valid entries, and
     /// `work` is how much the table has done since the last call.
     pub fn tidy(&mut self, valid: usize, work: usize, is_valid: impl Fn(&Entry) -> bool) {
-        for _ in 0..=work * CHECKS_PER_WORK / HEAP_ENTRIES {
+        for _ in 0..TIDIED_HEAPS_MAX.min(1 + work / WORK_PER_HEAP) {
             // Count the space that the heaps occupy, so that nearly empty heaps are merged too.
             let space = self.older.len() * HEAP_ENTRIES + self.newest.len().max(self.newest.capacity() / 8);
             if space <= valid + valid.min(STALE_MAX) + STALE_MIN {

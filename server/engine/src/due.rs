@@ -107,7 +107,7 @@ impl Table {
     pub fn tidy_deadlines(&mut self) {
         let work = self.work + self.requests;
         self.leases.tidy(self.tickets.len(), work, valid!(self, lease));
-        self.waits.tidy(self.waiters.len(), work, valid!(self, wait_end_ns));
+        self.waits.tidy(self.timed_waiters, work, valid!(self, wait_end_ns));
         self.graces.tidy(self.detached, work, valid!(self, grace_end_ns));
     }
 

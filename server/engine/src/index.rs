@@ -22,17 +22,17 @@ fn shard(hash: u64) -> usize {
 }
 
 impl<T> Index<T> {
-    /// Create an index with room for `room` items in each shard.
-    pub fn new(room: usize) -> Self {
-        Index { shards: std::array::from_fn(|_| HashTable::with_capacity(room)) }
+    /// Create an index with room for `capacity` items in each shard.
+    pub fn new(capacity: usize) -> Self {
+        Index { shards: std::array::from_fn(|_| HashTable::with_capacity(capacity)) }
     }
 
-    pub fn find(&self, hash: u64, is_it: impl Fn(&T) -> bool) -> Option<&T> {
-        self.shards[shard(hash)].find(hash, is_it)
+    pub fn find(&self, hash: u64, matches: impl Fn(&T) -> bool) -> Option<&T> {
+        self.shards[shard(hash)].find(hash, matches)
     }
 
-    pub fn find_mut(&mut self, hash: u64, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
-        self.shards[shard(hash)].find_mut(hash, is_it)
+    pub fn find_mut(&mut self, hash: u64, matches: impl Fn(&T) -> bool) -> Option<&mut T> {
+        self.shards[shard(hash)].find_mut(hash, matches)
     }
 
     /// Add an item that isn't in the index yet.
@@ -40,9 +40,9 @@ impl<T> Index<T> {
         self.shards[shard(hash)].insert_unique(hash, item, hash_of);
     }
 
-    pub fn remove(&mut self, hash: u64, is_it: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) {
+    pub fn remove(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) {
         let shard = &mut self.shards[shard(hash)];
-        if let Ok(entry) = shard.find_entry(hash, is_it) {
+        if let Ok(entry) = shard.find_entry(hash, matches) {
             entry.remove();
         }
         if shard.capacity() * size_of::<T>() > SMALL_BYTES && shard.len() < shard.capacity() / 8 {

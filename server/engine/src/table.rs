@@ -87,6 +87,8 @@ pub struct Table {
     pub next_join: u64,
     pub held_keys: usize,
     pub waiting_sets: usize,
+    /// The number of waiters that have a timeout.
+    pub timed_waiters: usize,
     pub attached: usize,
     pub held_back: usize,
     pub detached: usize,
@@ -129,6 +131,7 @@ impl Table {
             next_join: 1,
             held_keys: 0,
             waiting_sets: 0,
+            timed_waiters: 0,
             attached: 0,
             held_back: 0,
             detached: 0,
@@ -336,7 +339,7 @@ impl Table {
         waiter.lease_ms = lease_ms;
         waiter.arrived_ns = now;
         waiter.grace_end_ns = None;
-        waiter.wait_end_ns = None;
+        self.timed_waiters -= usize::from(waiter.wait_end_ns.take().is_some());
         if wait_ms != u32::MAX {
             self.set_wait(number, now + u64::from(wait_ms) * MS);
         }
@@ -349,9 +352,11 @@ impl Table {
         }
     }
 
+    /// Set the timeout of a waiter that has none.
     pub fn set_wait(&mut self, number: u32, end_ns: u64) {
         let waiter = &mut self.waiters[number];
         waiter.wait_end_ns = Some(end_ns);
+        self.timed_waiters += 1;
         self.waits.add(end_ns, waiter.joined, number);
     }
 
@@ -392,6 +397,7 @@ impl Table {
         self.work += waiter.keys.slots().len();
         self.detached -= 1;
         self.waiting_sets -= usize::from(waiter.is_of_set());
+        self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
         if self.next_look == number {
             self.next_look = waiter.after;
         }

@@ -79,6 +79,20 @@ def test_a_request_that_is_sent_again_takes_no_memory() -> None:
     assert used_bytes() - before < 500_000
 
 
+def test_a_timeout_that_is_withdrawn_takes_no_memory() -> None:
+    """If stale deadlines piled up, the table would later have to skip all of them at once."""
+    client = Client()
+    client.send(acquire(0, b"a key"))
+    turns = [range(begin, begin + 1_000) for begin in range(1, ITEMS, 1_000)]
+    used = []
+    for wait_ms in (FOREVER, 60_000, FOREVER):
+        for turn in turns:
+            client.send(*(acquire(number, b"a key", wait_ms) for number in turn))
+        used.append(used_bytes())
+    before, with_timeouts, after = used
+    assert after - before < (with_timeouts - before) / 10
+
+
 @pytest.mark.parametrize("what", ["tickets", "waiters"])
 def test_what_has_ended_takes_no_memory(what: str) -> None:
     """Memory is freed when tickets and waiters are removed.
