@@ -118,10 +118,12 @@ class NaiveTable:
         work_max = self.work + self.work_per_turn // 4
         for link in links[first:] + links[:first]:
             for waiter in [w for w in self.waiters if w.link == link and not w.is_held_back]:
-                while (
-                    waiter in self.waiters and self.work < work_max and self.expire_for(waiter, now)
-                ):
+                while waiter in self.waiters and self.expire_for(waiter, now):
                     self.work += 4
+                    if self.work >= work_max:
+                        return
+            if self.work >= work_max:
+                return
 
     def serve_waiters(self, now: int) -> None:
         work_max = self.work + self.work_per_turn // 4

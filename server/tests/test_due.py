@@ -25,7 +25,7 @@ from ticketing_server.protocol.wire import (
     RELEASED,
     TIMED_OUT,
 )
-from ticketing_server.table.due import FEW_WAITERS, WORK_PER_END, WORK_PER_TURN
+from ticketing_server.table.due import QUIET_WAITERS_MAX, WORK_PER_END, WORK_PER_TURN
 from ticketing_server.table.image import dump, load
 from ticketing_server.table.lock_table import LockTable
 from ticketing_server.table.queues import Link
@@ -125,11 +125,23 @@ def test_during_a_backlog_every_connection_gets_its_turn() -> None:
     assert bench.table.tickets > MANY // 2
 
 
+def test_during_a_backlog_blocked_sets_do_not_hide_a_later_waiter() -> None:
+    bench = Bench()
+    bench.apply([bench.acquire(b"busy") for _ in range(MANY)])
+    bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
+    other = Link(0, 2, b"client02")
+    word, keys = pack(">II", FOREVER, 30_000), (b"busy", *(b"x%02d" % n for n in range(15)))
+    sets = [(ACQUIRE_SET, b"%08d" % number, word, keys) for number in range(20)]
+    bench.apply([CONNECT_COMMAND, *sets, bench.acquire(LAST)], other)
+    bench.now += 500 * MS
+    assert bench.apply([], other)[:3] == GRANTED
+
+
 def test_during_a_backlog_a_connection_with_many_waiters_is_served_too() -> None:
     bench = Bench()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     other = Link(0, 2, b"client02")
-    waits = [bench.acquire(b"busy") for _ in range(FEW_WAITERS + 1)]
+    waits = [bench.acquire(b"busy") for _ in range(QUIET_WAITERS_MAX + 1)]
     bench.apply([CONNECT_COMMAND, *waits, bench.acquire(LAST)], other)
     bench.now += 500 * MS
     assert b"".join(bench.apply([], other) for _ in range(5))[:3] == GRANTED

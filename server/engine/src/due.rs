@@ -13,7 +13,7 @@ use crate::wire::SET_KEYS_MAX;
 
 const WORK_PER_TURN: usize = 512;
 const WORK_PER_END: usize = 4;
-const FEW_WAITERS: usize = 128;
+const QUIET_WAITERS_MAX: usize = 64;
 /// The multiplier for Fibonacci hashing: 2^64 divided by the golden ratio.
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 /// The exclusive upper limit on a new term's minimum token. The minimum is derived from the clock,
@@ -187,7 +187,7 @@ impl Table {
 
     /// During a backlog, process the deadlines that affect connections with few waiters.
     fn serve_quiet_connections(&mut self, now: u64) {
-        let is_quiet = |&(_, link): &(u64, u32)| (1..=FEW_WAITERS).contains(&self.links[link].waiters);
+        let is_quiet = |&(_, link): &(u64, u32)| (1..=QUIET_WAITERS_MAX).contains(&self.links[link].waiters);
         let mut links: Vec<_> =
             self.connections.iter().map(|(&number, &link)| (number, link)).filter(is_quiet).collect();
         links.sort_unstable();
@@ -196,15 +196,15 @@ impl Table {
         let work_max = self.work + WORK_PER_TURN / 4;
         for (_, link) in links {
             for number in self.waiters_of_link(link) {
-                while self.waiters.get(number).is_some() {
+                while self.waiters.get(number).is_some() && self.expire_for(number, now) {
+                    self.work += WORK_PER_END;
                     if self.work >= work_max {
                         return;
                     }
-                    if !self.expire_for(number, now) {
-                        break;
-                    }
-                    self.work += WORK_PER_END;
                 }
+            }
+            if self.work >= work_max {
+                return;
             }
         }
     }

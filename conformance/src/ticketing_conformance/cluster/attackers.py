@@ -391,7 +391,7 @@ def _hold_all(attacker: Connection) -> list[bytes]:
 
 
 def _scattered(count: int) -> Iterator[int]:
-    """Yield every number below `count` once, taking large steps of a prime length."""
+    """Yield every number below `count` once, in scattered order (the stride is prime)."""
     return (number * 104_729 % count for number in range(count))
 
 

@@ -31,8 +31,8 @@ left for the next call.
 """
 WORK_PER_END = 4
 """The base cost of handling one expired deadline. Each key involved adds to the cost."""
-FEW_WAITERS = 128
-"""The highest number of waiters that a connection can have and still count as quiet."""
+QUIET_WAITERS_MAX = 64
+"""A connection counts as quiet if it has at most this many waiters."""
 
 _GOLDEN = 0x9E3779B97F4A7C15
 """The multiplier for Fibonacci hashing: 2**64 divided by the golden ratio."""
@@ -203,18 +203,21 @@ class TimedTable(TableState):
         This gets an additional quarter of the work budget, which may not cover every connection.
         The starting point is a hash of the time, so it keeps changing, but all replicas agree.
         """
-        links = [link for link in self.connections.values() if 0 < len(link.waiters) <= FEW_WAITERS]
+        connections = self.connections.values()
+        links = [link for link in connections if 0 < len(link.waiters) <= QUIET_WAITERS_MAX]
         links.sort(key=attrgetter("number"))
         first = (now // MS * _GOLDEN % (1 << 64) * len(links)) >> 64
         work_max = self._work + WORK_PER_TURN // 4
         for link in links[first:] + links[:first]:
             for joined in sorted(link.waiters):
-                while joined in link.waiters:
+                # Skip past unaffected waiters even if the budget is used up. Otherwise, they could
+                # keep the connection's later waiters from ever being checked.
+                while joined in link.waiters and self._expire_for(link.waiters[joined], now):
+                    self._work += WORK_PER_END
                     if self._work >= work_max:
                         return
-                    if not self._expire_for(link.waiters[joined], now):
-                        break
-                    self._work += WORK_PER_END
+            if self._work >= work_max:
+                return
 
     def _serve_waiters(self, now: int) -> None:
         """During a backlog, scan the waiters and process the deadlines that affect them.
