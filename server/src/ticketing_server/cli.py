@@ -35,11 +35,12 @@ from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import Refused
 
 EXIT_DRAINED, EXIT_SETTINGS, EXIT_BIND = 0, 2, 3
-_SWITCH_INTERVAL_S = 0.0005
+_SWITCH_INTERVAL_S = 0.00005
 """Python's thread switch interval.
 
-With the default of 5 ms, the disk writer thread would often spend more time waiting for the event
-loop thread to release the GIL than waiting for the disk.
+The disk writer thread demands the GIL only if the event loop thread has held it for this long
+without a break. The interval must therefore be shorter than a turn. Otherwise, a busy event loop
+keeps releasing the GIL for a system call and taking it back before the writer wakes up.
 """
 
 
