@@ -40,13 +40,15 @@ impl<T> Index<T> {
         self.shards[shard(hash)].insert_unique(hash, item, hash_of);
     }
 
-    pub fn remove(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) {
+    /// Remove an item, and return whether it was in the index.
+    #[inline(always)]
+    pub fn remove(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) -> bool {
         let shard = &mut self.shards[shard(hash)];
-        if let Ok(entry) = shard.find_entry(hash, matches) {
-            entry.remove();
-        }
+        let Ok(entry) = shard.find_entry(hash, matches) else { return false };
+        entry.remove();
         if shard.capacity() * size_of::<T>() > SMALL_BYTES && shard.len() < shard.capacity() / 8 {
             shard.shrink_to(2 * shard.len(), hash_of);
         }
+        true
     }
 }

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use ahash::RandomState;
@@ -15,6 +15,9 @@ use crate::slab::{Slab, NONE};
 /// A sentinel value for `Link::term`. It marks a connection that closed in the current term but
 /// still has waiters.
 pub const ENDED: u64 = u64::MAX;
+
+/// The maximum number of waiters in `Queue::head`.
+const HEAD_WAITERS: usize = 32;
 
 /// A connection, as the lock table sees it.
 pub struct Link {
@@ -187,17 +190,18 @@ impl Requests {
         let waiter = &waiters[number];
         let (owner, next) = ((waiter.client, waiter.request_id), waiter.next_of_request);
         let hash = self.hasher.hash_one(owner);
+        if next == NONE && self.firsts.remove(hash, |it| it.1 == number, |it| self.hasher.hash_one(it.0)) {
+            return;
+        }
         let (_, first) = self.firsts.find_mut(hash, |it| it.0 == owner).expect("a waiter has no request");
-        if *first != number {
+        if *first == number {
+            *first = next;
+        } else {
             let mut before = *first;
             while waiters[before].next_of_request != number {
                 before = waiters[before].next_of_request;
             }
             waiters[before].next_of_request = next;
-        } else if next != NONE {
-            *first = next;
-        } else {
-            self.firsts.remove(hash, |it| it.1 == number, |it| self.hasher.hash_one(it.0));
         }
     }
 }
@@ -206,40 +210,64 @@ impl Requests {
 /// clients have not reconnected yet.
 #[derive(Default)]
 pub struct Queue {
-    /// The attached waiters by sequence number. This is a tree, because clients can cancel or
+    /// The first attached waiters as (sequence number, waiter index) pairs, in arrival order. Most
+    /// queues are short, and for those a plain list is fastest.
+    head: VecDeque<(u64, u32)>,
+    /// The attached waiters that come after `head`. This is a tree, because clients can cancel or
     /// reattach waiters in the middle of a long queue.
-    line: BTreeMap<u64, u32>,
+    tail: BTreeMap<u64, u32>,
     pub detached: usize,
 }
 
 impl Queue {
     pub fn attached(&self) -> usize {
-        self.line.len()
+        self.head.len() + self.tail.len()
     }
 
     pub fn len(&self) -> usize {
-        self.line.len() + self.detached
+        self.attached() + self.detached
     }
 
     /// The first attached waiter, or `NONE`.
     pub fn first(&self) -> u32 {
-        self.line.first_key_value().map_or(NONE, |(_, &waiter)| waiter)
+        self.head.front().map_or(NONE, |&(_, waiter)| waiter)
     }
 
     /// Iterate over the attached waiters whose sequence numbers are greater than `joined`.
     pub fn attached_after(&self, joined: u64) -> impl Iterator<Item = u32> + '_ {
-        self.line.range((Excluded(joined), Unbounded)).map(|(_, &waiter)| waiter)
+        let head = self.head.iter().filter(move |&&(other, _)| other > joined).map(|&(_, waiter)| waiter);
+        head.chain(self.tail.range((Excluded(joined), Unbounded)).map(|(_, &waiter)| waiter))
     }
 
     /// Reattach a detached waiter at its original position.
     pub fn attach(&mut self, joined: u64, waiter: u32) {
         self.detached -= 1;
-        self.line.insert(joined, waiter);
+        if self.head.back().is_some_and(|&(last, _)| last > joined) {
+            self.head.insert(self.place_in_head(joined), (joined, waiter));
+            if self.head.len() > HEAD_WAITERS {
+                self.tail.extend(self.head.pop_back());
+            }
+        } else if self.head.len() < HEAD_WAITERS {
+            self.head.push_back((joined, waiter));
+        } else {
+            self.tail.insert(joined, waiter);
+        }
     }
 
     /// Mark a waiter as detached. It can later be reattached at the same position.
     pub fn detach(&mut self, joined: u64) {
         self.detached += 1;
-        self.line.remove(&joined);
+        if self.head.front().is_some_and(|&(first, _)| first == joined) {
+            self.head.pop_front();
+        } else if self.tail.remove(&joined).is_none() {
+            self.head.remove(self.place_in_head(joined));
+        }
+        if !self.tail.is_empty() && self.head.len() < HEAD_WAITERS {
+            self.head.extend(self.tail.pop_first());
+        }
+    }
+
+    fn place_in_head(&self, joined: u64) -> usize {
+        self.head.partition_point(|&(other, _)| other < joined)
     }
 }

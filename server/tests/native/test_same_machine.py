@@ -192,6 +192,22 @@ def test_both_expire_a_large_table_in_the_same_order() -> None:
     assert replicas[0].dump() == replicas[1].dump()
 
 
+def test_both_keep_a_long_queue_in_order() -> None:
+    """Waiters leave, are detached and come back at all positions in the queue."""
+    draw, pair = Random(1), Pair()
+    pair.add(encode_noop(Limits(), 0, 0), NOOP)
+    for number in range(1, 6):
+        link = Link(1, number, b"a client")
+        pair.add(encode([connect(link)]))
+        for request_id in draw.choices(range(1, 100), k=150):
+            acquire = frame(wire.ACQUIRE, request_id, pack(">II", FOREVER, 20), b"k")
+            cancel = frame(wire.CANCEL, 0, pack(">Q", request_id), b"k")
+            pair.add(encode([frames(link, draw.choice((acquire, acquire, acquire, cancel)), [])]))
+        pair.compare_reports()
+        pair.add(encode([detach(link)]))
+    assert pair.python.table.attached + pair.python.table.held_back > 40
+
+
 def random_bytes(draw: Random) -> bytes:
     """Return random bytes.
 
