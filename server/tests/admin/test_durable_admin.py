@@ -5,6 +5,7 @@ The tests use both durable servers and clusters.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import re
@@ -18,6 +19,7 @@ import ticketing.sync
 from ticketing_server.admin.cli import main
 from ticketing_server.admin.errors import DIRECTORY, DONE, REFUSED, USAGE
 from ticketing_server.cluster import snapshot_file
+from ticketing_server.driver.node_driver import ClusterDriver
 from ticketing_server.testing import ClusterProcesses, ServerProcess, ServerThread, running_cluster
 
 WAIT_S = 60.0
@@ -56,6 +58,39 @@ def at(server: ServerThread | ServerProcess) -> tuple[str, str]:
 
 
 class TestDurable:
+    def test_a_file_left_by_a_killed_backup_does_not_block_the_next(
+        self, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        backup = tmp_path / "backup"
+        first = ServerThread(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "data"))
+        with first as server, ticketing.sync.connect(server.url) as client:
+            client.acquire("key").release()
+            with monkeypatch.context() as killed:
+                for step in ("rename", "unlink"):
+                    killed.setattr(Path, step, lambda *_, **__: None)
+                output(capsys, "snapshot", str(backup), *at(server))
+            assert len(list(tmp_path.glob("*.part"))) == 1
+            output(capsys, "snapshot", str(backup), *at(server))
+        assert backup.exists()
+
+    def test_a_backup_contains_the_index_that_is_reported(
+        self, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        backup, snapshot_now = tmp_path / "backup", ClusterDriver.snapshot_now
+        first = ServerThread(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "data"))
+        with first as server, ticketing.sync.connect(server.url) as client:
+
+            async def overtaken(driver: ClusterDriver) -> bytes:
+                file = await snapshot_now(driver)
+                await asyncio.to_thread(lambda: client.acquire("later").release())
+                return file
+
+            client.acquire("key").release()
+            monkeypatch.setattr(ClusterDriver, "snapshot_now", overtaken)
+            reported = from_json(capsys, "snapshot", str(backup), *at(server))["state"]
+        meta, _ = snapshot_file.decode(backup.read_bytes())
+        assert reported["index"] <= meta.index
+
     def test_a_backup_is_restored_with_new_ids_and_rising_tokens(
         self, tmp_path: Path, capsys: Capture
     ) -> None:

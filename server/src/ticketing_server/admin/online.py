@@ -8,7 +8,8 @@ from argparse import Namespace
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, BinaryIO, TypeVar
+from tempfile import NamedTemporaryFile
+from typing import IO, Any, TypeVar
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin import tables
@@ -95,11 +96,11 @@ def snapshot(options: Namespace) -> str:
     """Save a backup to a file, leaving no partial file behind on failure."""
     path: Path = options.file
     to = _patient(options, _SNAPSHOT_TIMEOUT_S)
-    part = path.with_name(path.name + ".part")
     with _refusing_disk(path):
         if path.exists():
             raise FileExistsError(0, "it already exists")
-        with Calls(to) as calls, _open_private(part) as file:
+        with Calls(to) as calls, _open_part(path) as file:
+            part = Path(file.name)
             try:
                 state, size = _receive(calls, file.write)
                 file.flush()
@@ -110,12 +111,13 @@ def snapshot(options: Namespace) -> str:
     return _done(options, state, f"wrote {size} bytes to {escape(str(path))}", size=size)
 
 
-def _open_private(path: Path) -> BinaryIO:
-    """Create a file that only the current user can read.
+def _open_part(path: Path) -> IO[bytes]:
+    """Create a temporary file next to `path` that only the current user can read.
 
     A backup contains keys and tokens, and anyone who knows a ticket's key and token can release it.
+    The name is unique, so a file left behind by a killed command can't block the next backup.
     """
-    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
+    return NamedTemporaryFile(dir=path.parent, prefix=f"{path.name}.", suffix=".part", delete=False)
 
 
 def _patient(options: Namespace, timeout_s: float) -> Target:

@@ -74,11 +74,13 @@ class AdminService:
                 "there are no backups in memory mode; start the server with --data-dir",
             )
         self._log("take_snapshot", caller)
+        # Report the state from before the snapshot, because later changes may be missing from it.
+        state = self._state()
         try:
             file = await keeper.snapshot()
         except CantDo as error:
             raise Refusal("ABORTED", str(error)) from None
-        yield pb.TakeSnapshotResponse(state=self._state(), size=len(file), data=file[:CHUNK_BYTES])
+        yield pb.TakeSnapshotResponse(state=state, size=len(file), data=file[:CHUNK_BYTES])
         for begin in range(CHUNK_BYTES, len(file), CHUNK_BYTES):
             yield pb.TakeSnapshotResponse(data=file[begin : begin + CHUNK_BYTES])
 
