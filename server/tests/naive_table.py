@@ -117,13 +117,13 @@ class NaiveTable:
         first = now // MS * 0x9E3779B97F4A7C15 % 2**64 * len(links) // 2**64
         work_max = self.work + self.work_per_turn // 4
         for link in links[first:] + links[:first]:
+            if self.work >= work_max:
+                return
             for waiter in [w for w in self.waiters if w.link == link and not w.is_held_back]:
                 while waiter in self.waiters and self.expire_for(waiter, now):
                     self.work += 4
                     if self.work >= work_max:
                         return
-            if self.work >= work_max:
-                return
 
     def serve_waiters(self, now: int) -> None:
         work_max = self.work + self.work_per_turn // 4

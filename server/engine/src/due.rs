@@ -195,6 +195,9 @@ impl Table {
         links.rotate_left(first as usize);
         let work_max = self.work + WORK_PER_TURN / 4;
         for (_, link) in links {
+            if self.work >= work_max {
+                return;
+            }
             for number in self.waiters_of_link(link) {
                 while self.waiters.get(number).is_some() && self.expire_for(number, now) {
                     self.work += WORK_PER_END;
@@ -202,9 +205,6 @@ impl Table {
                         return;
                     }
                 }
-            }
-            if self.work >= work_max {
-                return;
             }
         }
     }

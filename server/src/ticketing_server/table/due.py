@@ -209,6 +209,8 @@ class TimedTable(TableState):
         first = (now // MS * _GOLDEN % (1 << 64) * len(links)) >> 64
         work_max = self._work + WORK_PER_TURN // 4
         for link in links[first:] + links[:first]:
+            if self._work >= work_max:
+                return
             for joined in sorted(link.waiters):
                 # Skip past unaffected waiters even if the budget is used up. Otherwise, they could
                 # keep the connection's later waiters from ever being checked.
@@ -216,8 +218,6 @@ class TimedTable(TableState):
                     self._work += WORK_PER_END
                     if self._work >= work_max:
                         return
-            if self._work >= work_max:
-                return
 
     def _serve_waiters(self, now: int) -> None:
         """During a backlog, scan the waiters and process the deadlines that affect them.
