@@ -11,11 +11,10 @@ pub const NEVER: u64 = 1 << 63;
 /// The maximum number of entries in one heap.
 const HEAP_ENTRIES: usize = 1 << 14;
 const STALE_MIN: usize = 256;
-/// The number of stale entries above which even a large table is cleaned up. In the worst case,
-/// `first_due` has to skip all of them at once, which takes about 10 ms.
+/// The number of stale entries above which even a large table is cleaned up. The limit is
+/// needed because `first_due` may have to skip all of them at once.
 const STALE_MAX: usize = 1 << 17;
-/// `tidy` cleans up one heap, plus one more for each time the table has done this much work. This
-/// removes stale entries faster than clients can create them.
+/// `tidy` cleans up one extra heap per this many units of work, so that it keeps up with clients.
 const WORK_PER_HEAP: usize = 512;
 /// The maximum number of heaps that `tidy` cleans up in one call.
 const TIDIED_HEAPS_MAX: usize = 8;
