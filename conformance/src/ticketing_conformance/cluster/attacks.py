@@ -24,6 +24,7 @@ from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_server.testing import ServerProcess, running_cluster
 
 from ticketing_conformance.cluster.attackers import ATTACKS, LEASES, Connection, Victim
+from ticketing_conformance.cluster.steal import StealMeter
 
 MODES = ("memory", "durable", "cluster")
 P99_MS_MAX = 10.0
@@ -98,8 +99,11 @@ def withstands(server: ServerProcess, name: str, p99_max_ms: float) -> bool:
     """Attack a server, and return whether it stayed responsive and remained the leader."""
     before = json.loads(server.get("/status"))
     mode = before["mode"]
+    steal = StealMeter()
     took = measure(name, victim_of(server))
     is_good = judge(mode, name, took, p99_max_ms)
+    if not is_good:
+        print(f"{mode:8} {name}: missed a limit; CPU steal time was {steal.lap()}")
     if mode != "memory":
         quick, total = map(float, _SYNCS.findall(server.get("/metrics")))
         if quick < total:

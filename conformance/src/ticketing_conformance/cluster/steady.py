@@ -20,6 +20,8 @@ import ticketing
 import uvloop
 from ticketing_server.testing import ClusterProcesses, running_cluster
 
+from ticketing_conformance.cluster.steal import StealMeter
+
 CLIENTS = 8
 WORKERS_PER_CLIENT = 32
 P99_MS_MAX = 15.0
@@ -132,6 +134,7 @@ async def measure(cluster: ClusterProcesses, minutes: int, rate: float) -> list[
     load = Load(rate)
     running = asyncio.create_task(load.run(cluster.url))
     p99_ms, memory = [], []
+    steal = StealMeter()
     for minute in range(1, minutes + 1):
         done, _ = await asyncio.wait([running], timeout=_MINUTE_S)
         if done:
@@ -143,7 +146,7 @@ async def measure(cluster: ClusterProcesses, minutes: int, rate: float) -> list[
         print(
             f"minute {minute:3}: {pairs:6.0f} pairs/s, p50 {measured.quantile_ms(0.5):5.1f} ms, "
             f"p99 {p99_ms[-1]:6.1f} ms, longest {measured.quantile_ms(1):6.1f} ms, "
-            f"memory {' '.join(f'{mib:.0f}' for mib in memory[-1])} MiB",
+            f"memory {' '.join(f'{mib:.0f}' for mib in memory[-1])} MiB, steal {steal.lap()}",
             flush=True,
         )
     running.cancel()
