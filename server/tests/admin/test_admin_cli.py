@@ -193,6 +193,27 @@ def test_nobody_there_and_somebody_else(server: ServerThread, capsys: Capture) -
     )
 
 
+def test_a_server_that_dies_during_a_call(capsys: Capture) -> None:
+    def die_after_the_request(listener: socket.socket) -> None:
+        with listener:
+            connection, _ = listener.accept()
+        with connection:
+            connection.sendall(b"\0\0\0\4\0\0\0\0\0")  # An empty HTTP/2 SETTINGS frame.
+            received = b""
+            while b"/Drain" not in received and (data := connection.recv(4096)):
+                received += data
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    where = f"127.0.0.1:{listener.getsockname()[1]}"
+    dying = threading.Thread(target=die_after_the_request, args=(listener,), daemon=True)
+    dying.start()
+    assert refusal(capsys, NO_ANSWER, "drain", "--address", where) == (
+        f"{where} went away before it finished answering, so the command may or may not have"
+        " taken effect; check the server's log"
+    )
+    dying.join()
+
+
 def test_secrets_from_file_and_environment(
     capsys: Capture, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -21,6 +21,9 @@ from ticketing_server.settings.addresses import Address
 _SERVICE = pb.DESCRIPTOR.services_by_name["Admin"].full_name
 _Response = TypeVar("_Response")
 _DETAILS_CHARS_MAX = 300
+_NOT_LISTENING = (ConnectionRefusedError, FileNotFoundError)
+_NEVER_CONNECTED = "failed to connect"
+"""gRPC uses one status code for a failed connection and a lost one. Only its message differs."""
 
 
 class Calls:
@@ -134,6 +137,12 @@ def _unreachable(target: Target, details: str) -> AdminError:
     try:
         _probe(where, target.timeout_s)
     except OSError as error:
+        if isinstance(error, _NOT_LISTENING) and _NEVER_CONNECTED not in details:
+            return AdminError(
+                f"{where} went away before it finished answering, so the command may or may not"
+                " have taken effect; check the server's log",
+                NO_ANSWER,
+            )
         reason = error.strerror or str(error)
         return AdminError(
             f"can't connect to {where} ({reason}); start the server with --admin-listen {where}, or"
