@@ -29,16 +29,26 @@ case load
 """
 
 
-def test_a_load_of_processes_and_members():
-    (case,) = parse_cases(CASE, "cluster", Path("load.case"))
+def failure_of(script: str) -> str:
+    """Run a test case with two Python members, and return why it failed, or "" if it passed."""
+    (case,) = parse_cases(script, "cluster", Path("load.case"))
     adapters, servers = AdapterPool(), ServerPool()
     try:
         others = seats([(PYTHON, "async"), (PYTHON, "sync")])
-        outcome = run_case(case, PYTHON, "async", adapters, servers, others)
+        return run_case(case, PYTHON, "async", adapters, servers, others).failure
     finally:
         servers.close()
         adapters.close()
-    assert outcome.failure == ""
+
+
+def test_a_load_of_processes_and_members():
+    assert failure_of(CASE) == ""
+
+
+def test_nodes_are_not_compared_under_load():
+    """Such a step would pass or fail depending on how busy the machine is."""
+    script = CASE.replace("  sleep 500..700\n", "  cluster same k\n")
+    assert "under load; add `load stop l m` first" in failure_of(script)
 
 
 class Seen:

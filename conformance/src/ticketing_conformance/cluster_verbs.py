@@ -337,8 +337,12 @@ class ClusterVerbs:
     def _do_same(self, arguments: Arguments) -> dict[str, Any]:
         """Check that all nodes have the same state.
 
-        The state checksums are compared once every node has applied the same log entries.
+        The state checksums are compared once every node has applied the same log entries. Under
+        load that happens only by chance, so loads must be stopped first. A checksum covers all
+        earlier entries too, so it still shows a difference that arose during the load.
         """
+        if loads := " ".join(sorted(self._context.running_loads)):
+            raise StepFailed(f"nodes can't be compared under load; add `load stop {loads}` first")
         cluster, seconds = self.cluster(arguments), self._seconds(arguments)
         deadline = time.monotonic() + seconds
         while True:

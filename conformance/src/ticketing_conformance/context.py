@@ -47,6 +47,7 @@ class Context:
     variables: dict[str, Any] = field(default_factory=dict)
     closers: list[Callable[[], None]] = field(default_factory=list)
     sources: list[Callable[[], list[Capture]]] = field(default_factory=list)
+    running_loads: set[str] = field(default_factory=set)
 
     def seconds_left(self, at_most: float = WAIT_SECONDS) -> float:
         """Return how many more seconds a step may wait, capped at `at_most`."""

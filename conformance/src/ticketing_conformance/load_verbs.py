@@ -209,6 +209,7 @@ class LoadVerbs:
         load = ProcessLoad(url, path, options)
         self._context.closers.append(load.close)
         self._loads[name] = [load]
+        self._context.running_loads.add(name)
 
     def _do_members(self, arguments: Arguments) -> None:
         """Make all clients under test acquire and release tickets until the `load stop` step.
@@ -236,6 +237,7 @@ class LoadVerbs:
             self._context.closers.append(load.close)
             loads.append(load)
         self._loads[name] = loads
+        self._context.running_loads.add(name)
 
     def _do_stop(self, arguments: Arguments) -> dict[str, Any]:
         """Stop background clients and check their combined history: `load stop l m`.
@@ -248,6 +250,7 @@ class LoadVerbs:
         for name in names:
             for load in self._loads.pop(name, []):
                 history.add(load.end())
+        self._context.running_loads.difference_update(names)
         self._histories[names[0]] = history
         if found := faults(history):
             raise StepFailed(f"{len(found)} faults: {summary(found)}")
