@@ -26,6 +26,7 @@ from ticketing_server.testing import (
     ClusterProcesses,
     ServerProcess,
     ServerThread,
+    free_ports,
     make_certificates,
     running_cluster,
 )
@@ -58,14 +59,13 @@ def end_of(server: ServerProcess) -> int:
 
 class TestDurable:
     def test_what_a_client_was_told_survives_kill_9(self, tmp_path: Path) -> None:
-        with ServerProcess(SECRET, data_dir=str(tmp_path / "data")) as server:
-            port = server.address[1]
+        listen = f"127.0.0.1:{free_ports(1)[0]}"
+        with ServerProcess(SECRET, listen=listen, data_dir=str(tmp_path / "data")) as server:
             with ticketing.sync.connect(server.url, secret=SECRET) as client:
                 held = client.acquire("held", lease=600.0)
                 freed = client.acquire("freed")
                 freed.release()
                 server.kill()
-                server._flags["listen"] = f"127.0.0.1:{port}"
                 server.start()
                 again = client.acquire("freed")
                 assert again.token > max(held.token, freed.token)

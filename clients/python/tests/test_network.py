@@ -18,7 +18,13 @@ from conftest import LONG
 from scripted import ScriptedServer, read_frame, welcome
 from test_asyncio import run
 from ticketing import TlsOptions
-from ticketing_server.testing import Certificates, ServerProcess, ServerThread, make_certificates
+from ticketing_server.testing import (
+    Certificates,
+    ServerProcess,
+    ServerThread,
+    free_ports,
+    make_certificates,
+)
 
 
 async def use(url: str, **options: object) -> None:
@@ -97,10 +103,8 @@ def test_several_endpoints() -> None:
 
 
 def free_port() -> int:
-    """Return a port that is currently unused."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
+    """Return an unused port that the system won't assign to another socket."""
+    return free_ports(1)[0]
 
 
 @pytest.fixture(scope="module")

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import re
 import signal
+import socket
+import sys
 from collections.abc import Mapping, Sequence
 
 from ticketing_server.testing import ServerProcess
 
+from ticketing_conformance.scripted_server import reserve_port
+
+_KEPT_ADDRESSES = ("listen", "http-listen")
 _SAMPLE = re.compile(r"([a-z_]+)(?:\{(.*)\})? (\S+)")
 
 
@@ -26,12 +31,25 @@ class RealServer(ServerProcess):
         self.program = list(program or self.program)
         self.arguments = list(flags)
         self._exit_expected = False
+        self._reserved: list[socket.socket] = []
+        if sys.platform == "linux":
+            for name in _KEPT_ADDRESSES:
+                self._flags[name] = ",".join(map(self._reserve, self._flags[name].split(",")))
+
+    def _reserve(self, address: str) -> str:
+        """Replace port 0 with a reserved port, which nobody else can take during a restart."""
+        host, _, port = address.rpartition(":")
+        if port != "0":
+            return address
+        family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
+        self._reserved.append(reserve_port(family, host.strip("[]")))
+        return f"{host}:{self._reserved[-1].getsockname()[1]}"
 
     def wait_ready(self) -> None:
         super().wait_ready()
         self._exit_expected = False
         # Remember the bound addresses, so that clients can still reach the server after a restart.
-        for name in ("listen", "http-listen"):
+        for name in _KEPT_ADDRESSES:
             if addresses := self.values(name):
                 self._flags[name] = ",".join(addresses)
 
@@ -46,6 +64,11 @@ class RealServer(ServerProcess):
     def kill(self) -> None:
         self._exit_expected = True
         super().kill()
+
+    def close(self) -> None:
+        super().close()
+        while self._reserved:
+            self._reserved.pop().close()
 
     def crash(self) -> str:
         """Return a crash report with the tail of the log, or "" if the server didn't crash."""
