@@ -103,6 +103,7 @@ TOOLS = (
     Tool("zsh", "completion of ticketing", "zsh", ("zsh",)),
     Tool("fish", "completion of ticketing", "fish", ("fish",)),
     Tool("groff", "manual page of ticketing", "groff", ("groff-base",)),
+    Tool("man", "manual page of ticketing", "man", ("man-db",)),
     Tool(
         "Ruby",
         "the Ruby client",

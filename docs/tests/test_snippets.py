@@ -1,6 +1,6 @@
 """Runs or lints the code blocks that no quickstart, recipe or deployment test covers.
 
-Commands that need root, systemd or Kubernetes are only parsed.
+Commands that need systemd, Kubernetes or another machine are only parsed.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import ServerProcess, ServerThread
 
+from tools import quickstart
 from tools.environments import ROOT
 from tools.site.markdown import read, repository_files
 
@@ -69,18 +70,70 @@ def test_backup_restore_recover_and_grow(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_servers_of_the_pages_would_start(tmp_path: Path) -> None:
+@pytest.mark.skipif(os.geteuid() != 0, reason="a private /etc and network need root")
+def test_the_service_of_the_page_serves(tmp_path: Path) -> None:
     (service,) = blocks("docs/operating.md", "sh")
-    (console,) = blocks("docs/operate/console.md", "sh")
-    (secrets,) = blocks("docs/operate/secrets.md", "text")
+    (tmp_path / "service.sh").write_text(f"""
+        mkdir etc; mount -t tmpfs tmpfs etc; cp -a /etc/. etc; mount --bind etc /etc
+        ip link set lo up
+        ticketing-server certificates certs --host localhost
+        install -D certs/server.pem /etc/ticketing/cert.pem
+        install -m 600 certs/server.key /etc/ticketing/key.pem
+        export TICKETING_READY_FILE=ready
+        {service.rstrip()} &
+        trap 'kill $!; wait' EXIT
+        until [ -e ready ]; do kill -0 $!; sleep 0.1; done
+        export TICKETING_CA_FILE=certs/ca.pem TICKETING_SECRET_FILE=/etc/ticketing/secret
+        TICKETING_URL=ticketings://localhost ticketing ping
+        stat -c %G:%a /etc/ticketing/secret
+    """)
+    assert shell("unshare --mount --net bash -e service.sh", tmp_path).endswith("ticketing:640\n")
+
+
+def takes_a_lock(start: str, folder: Path, environment: dict[str, str]) -> bool:
+    """Start a server with a script, and return whether it grants a lock."""
+    lock = f"{BIN}/ticketing run k -- echo held"
+    return quickstart.run([start, lock], folder, environment).endswith("held\n")
+
+
+@pytest.mark.slow
+def test_the_server_of_the_console_page_serves(tmp_path: Path) -> None:
+    (start,) = blocks("docs/operate/console.md", "sh")
+    environment = quickstart.user_environment(PATH=f"{BIN}{os.pathsep}{os.environ['PATH']}")
+    assert takes_a_lock(start, tmp_path, environment)
+
+
+@pytest.mark.slow
+def test_the_secret_file_of_the_page_is_accepted(tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text(blocks("docs/operate/secrets.md", "text")[0])
     shell(blocks("docs/operate/tls.md", "sh")[0], tmp_path)
-    shutil.copy(tmp_path / "certs/server.pem", tmp_path / "cert.pem")
-    shutil.copy(tmp_path / "certs/server.key", tmp_path / "key.pem")
-    (tmp_path / "secret").write_text(secrets)
-    start = service[service.index("ticketing-server --listen") :].replace("/etc/ticketing/", "")
-    free = {"TICKETING_LISTEN": "127.0.0.1:0", "TICKETING_HTTP_LISTEN": "off"}
-    for script in (start.replace("0.0.0.0:5225", "127.0.0.1:0"), console):
-        shell(f"{script.rstrip()} --check", tmp_path, **free)
+    tls = "--tls-cert certs/server.pem --tls-key certs/server.key"
+    free = "--listen 127.0.0.1:0 --http-listen off"
+    shell(f"ticketing-server --secret-file secret {tls} {free} --check", tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("cargo") is None, reason="cargo is not installed")
+def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
+    (python,) = blocks("server/README.md", "sh")
+    (table,) = blocks("server/engine/README.md", "sh")
+    (daemon,) = blocks("server/engine/ticketingd/README.md", "sh")
+    (tmp_path / "server").symlink_to(ROOT / "server")
+    environment = quickstart.user_environment(CARGO_INSTALL_ROOT=str(tmp_path))
+    environment["PATH"] = f"{tmp_path / 'bin'}{os.pathsep}{environment['PATH']}"
+    compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native"
+    for start in (python, compiled, daemon):
+        assert takes_a_lock(start, tmp_path, environment)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("man") is None, reason="man is not installed")
+def test_the_completions_and_the_manual_page_load(tmp_path: Path) -> None:
+    (block,) = [one for one in blocks("docs/shell.md", "sh") if "man -l" in one]
+    install = f"python -m venv .venv; .venv/bin/pip install --quiet {ROOT}/clients/python"
+    printed = shell(f"{install}\n{block}complete -p ticketing", tmp_path)
+    assert "TICKETING(1)" in printed
+    assert printed.endswith(" ticketing\n")
 
 
 @pytest.mark.slow
