@@ -105,8 +105,8 @@ def _engines_figure(name: str, key_bytes: str) -> Figure:
 
 
 FIGURES: tuple[Figure, ...] = (
-    _cluster_figure("cluster", "etcd", 16, 20.0),
-    _cluster_figure("cluster-one", "etcd", 1, 3.0),
+    _cluster_figure("cluster", "etcd", 16, 40.0),
+    _cluster_figure("cluster-one", "etcd", 1, 8.0),
     _cluster_figure("cluster-zookeeper", "zookeeper", 16, 10.0),
     _engines_figure("cluster-engines", "10"),
     _engines_figure("cluster-engines-mixed", "8-40"),
