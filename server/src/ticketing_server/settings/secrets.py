@@ -15,11 +15,11 @@ from ticketing_server.settings import hints
 SECRET_BYTES_MAX = 1_024
 SECRET_BYTES_ADVISED = 16
 _FILE_BYTES_MAX = 1 << 20
-_EXACT = b":exact"
-_NAME = re.compile(rb"[A-Za-z0-9._-]{1,32}")
+EXACT = b":exact"
+NAME = re.compile(rb"[A-Za-z0-9._-]{1,32}")
 _READABLE_NAME = re.compile(r"(([A-Z]?[a-z]{1,15}|[A-Z]{1,15}|[a-z]?\d{1,8})([._-]|\Z))+")
 _SKIPPED = re.compile(rb"[ \t]*(#*|#.*[ \t].*)")
-_INVISIBLE = re.compile(
+INVISIBLE = re.compile(
     r"[\x01-\x1f\x7f-\xa0\xad\u1680\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\ufeff]"
 )
 _ASSIGNMENT = re.compile(rb"export |[^ ]* = |[^=]*(?i:secret|token)=|TICKETING_[^ =]*=")
@@ -29,7 +29,7 @@ _CURLY_QUOTE = re.compile(rb"\xe2\x80[\x98-\x9f]")
 CAUSES = {
     "utf-16": "it starts like UTF-16, but is not valid UTF-16; save it as UTF-8",
     "empty": "it contains no secret",
-    "nul": "a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8",
+    "nul": "it must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8",
     "hash": "it could be a comment or a secret; for a comment, put a space after the #",
     "utf-8": "it is not valid UTF-8; save the file as UTF-8",
     "tab": "it contains a tab; put one space between the name and the secret",
@@ -53,6 +53,10 @@ class Secret:
 
     name: str
     value: bytes = field(repr=False)
+    prefix: bytes | None = b""
+    """The start of every key that a client with this secret may use, or None if it may use none."""
+    hidden_name: str = field(default="", repr=False)
+    """The name as it is written in the file, if `name` replaces it because it may be a secret."""
 
 
 def new_secret() -> str:
@@ -79,7 +83,14 @@ def parse_secrets(data: bytes) -> tuple[Secret, ...]:
 
 
 def _entries(data: bytes) -> list[tuple[int, bytes]]:
-    """Return the lines that are neither blank nor comments, with their numbers."""
+    entries = [(number, line) for number, line in lines_of(data) if not _SKIPPED.fullmatch(line)]
+    if not entries:
+        raise ValueError(CAUSES["empty"])
+    return [(number, line.lstrip(b" ")) for number, line in entries]
+
+
+def lines_of(data: bytes) -> list[tuple[int, bytes]]:
+    """Return a file's lines in UTF-8, with their numbers. Raise ValueError if it isn't text."""
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         try:
             data = data.decode("utf-16").encode()
@@ -87,29 +98,25 @@ def _entries(data: bytes) -> list[tuple[int, bytes]]:
             raise ValueError(CAUSES["utf-16"]) from None
     else:
         data = data.removeprefix(codecs.BOM_UTF8)
-    entries = []
-    for number, line in enumerate(data.splitlines(), start=1):
+    lines = list(enumerate(data.splitlines(), start=1))
+    for number, line in lines:
         if b"\0" in line:
             raise ValueError(f"line {number}: {CAUSES['nul']}")
-        if not _SKIPPED.fullmatch(line):
-            entries.append((number, line.lstrip(b" ")))
-    if not entries:
-        raise ValueError(CAUSES["empty"])
-    return entries
+    return lines
 
 
 def _parse_entry(entry: bytes, number: int, *, is_alone: bool) -> tuple[bytes, Secret]:
     """Return the name as it is written, and the secret with a name that is safe to show."""
     name, space, value = entry.partition(b" ")
-    is_exact = name.endswith(_EXACT)
+    is_exact = name.endswith(EXACT)
     if is_exact:
-        name = name.removesuffix(_EXACT)
+        name = name.removesuffix(EXACT)
     else:
         if not space:
             name, value = b"default", entry
         if cause := _ambiguity(entry, value, is_alone=is_alone):
             raise ValueError(CAUSES[cause] + _EXACT_HINT)
-    if not _NAME.fullmatch(name):
+    if not NAME.fullmatch(name):
         raise ValueError(CAUSES["name"])
     secret = check_secret(name.decode("ascii"), value)
     if is_exact or not space:
@@ -120,7 +127,7 @@ def _parse_entry(entry: bytes, number: int, *, is_alone: bool) -> tuple[bytes, S
     if may_be_note and is_long:
         raise ValueError(CAUSES["order"] + _EXACT_HINT)
     if may_be_note or (is_long and not _READABLE_NAME.fullmatch(secret.name)):
-        return name, Secret(f"line-{number}", value)
+        return name, Secret(f"line-{number}", value, hidden_name=secret.name)
     return name, secret
 
 
@@ -131,7 +138,7 @@ def _ambiguity(entry: bytes, value: bytes, *, is_alone: bool) -> str | None:
         "hash": entry.startswith(b"#") and not is_alone,
         "utf-8": text.encode() != entry,
         "tab": b"\t" in entry,
-        "invisible": _INVISIBLE.search(text),
+        "invisible": INVISIBLE.search(text),
         "space": entry.endswith(b" ") or value.startswith(b" "),
         "comment": any(mark in entry for mark in (b" #", b" // ", b" ; ")),
         "assignment": _ASSIGNMENT.match(entry),
