@@ -1,9 +1,9 @@
 """The machine-readable protocol spec, and the tools that generate files from it.
 
-`load_spec()` returns version 4 of the protocol. `load_spec("version3")` returns version 3, which
-older clients use.
+`load_spec()` returns version 5 of the protocol. `load_version(4)` and `load_version(3)` return the
+versions that older clients use.
 """
 
-from ticketing_spec.model import Field, Frame, Spec, SpecError, load_spec
+from ticketing_spec.model import Field, Frame, Spec, SpecError, load_spec, load_version
 
-__all__ = ["Field", "Frame", "Spec", "SpecError", "load_spec"]
+__all__ = ["Field", "Frame", "Spec", "SpecError", "load_spec", "load_version"]

@@ -10,7 +10,7 @@ from pathlib import Path
 from ticketing_spec import diff
 from ticketing_spec.check import check_file
 from ticketing_spec.generate import generate
-from ticketing_spec.model import SPEC_DIR, SPEC_FILES, SpecError, load_spec
+from ticketing_spec.model import SPEC_DIR, SPEC_FILES, SpecError, load_version, read_spec
 from ticketing_spec.show import show
 
 
@@ -31,13 +31,13 @@ def _parser() -> argparse.ArgumentParser:
     check = commands.add_parser("check", help="check the spec files for errors")
     check.add_argument("files", nargs="*", type=Path, help="files to check instead of the spec")
     check.set_defaults(run=_check)
-    compare = commands.add_parser("diff", help="list what changed since the frozen copy")
+    compare = commands.add_parser("diff", help="list what changed since the frozen copies")
     compare.add_argument("--spec", type=Path, default=SPEC_DIR / SPEC_FILES["ticketing"])
-    compare.add_argument("--frozen", type=Path, default=diff.FROZEN)
+    compare.add_argument("--frozen", type=Path, help="by default, every copy in frozen/")
     compare.set_defaults(run=_diff)
     freeze = commands.add_parser("freeze", help="write the frozen copy")
     freeze.add_argument("--spec", type=Path, default=SPEC_DIR / SPEC_FILES["ticketing"])
-    freeze.add_argument("--frozen", type=Path, default=diff.FROZEN)
+    freeze.add_argument("--frozen", type=Path, help="by default, frozen/v<version>.toml")
     freeze.add_argument("--released", action="store_true", help="refuse future breaking edits")
     freeze.set_defaults(run=_freeze)
     make = commands.add_parser("generate", help="regenerate stale files; with CI set, fail instead")
@@ -45,7 +45,7 @@ def _parser() -> argparse.ArgumentParser:
     view = commands.add_parser("show", help="explain every byte of a frame")
     view.add_argument("what", help="name of a frame, or bytes of a stream in hex")
     view.add_argument("--from", dest="direction", choices=("client", "server"))
-    view.add_argument("--version", type=int, choices=(3, 4), default=4)
+    view.add_argument("--version", type=int, choices=(3, 4, 5), default=5)
     view.set_defaults(run=_show)
     return parser
 
@@ -61,14 +61,18 @@ def _check(arguments: argparse.Namespace) -> int:
 
 
 def _diff(arguments: argparse.Namespace) -> int:
-    lines, acceptable = diff.report(arguments.spec, arguments.frozen)
-    print("\n".join(lines))
-    return 0 if acceptable else 1
+    copies = [arguments.frozen] if arguments.frozen else sorted(diff.FROZEN.glob("v*.toml"))
+    if not copies:
+        raise SpecError(f"{diff.FROZEN} has no frozen copy to compare with")
+    reports = [diff.report(arguments.spec, copy) for copy in copies]
+    print("\n".join(line for lines, _ in reports for line in lines))
+    return 0 if all(acceptable for _, acceptable in reports) else 1
 
 
 def _freeze(arguments: argparse.Namespace) -> int:
-    diff.freeze(arguments.spec, arguments.frozen, released=arguments.released)
-    print(f"wrote {arguments.frozen.name}")
+    copy = arguments.frozen or diff.FROZEN / f"v{read_spec(arguments.spec).version}.toml"
+    diff.freeze(arguments.spec, copy, released=arguments.released)
+    print(f"wrote {copy.name}")
     return 0
 
 
@@ -81,8 +85,7 @@ def _generate(_: argparse.Namespace) -> int:
 
 
 def _show(arguments: argparse.Namespace) -> int:
-    spec = load_spec("version3" if arguments.version == 3 else "ticketing")
-    print(show(spec, arguments.what, arguments.direction), end="")
+    print(show(load_version(arguments.version), arguments.what, arguments.direction), end="")
     return 0
 
 

@@ -2,16 +2,17 @@
 
 This codec shares no code with the server or the clients, so tests can use it to check both. It does
 no I/O and is thread-safe. Integer fields are represented as `int`, `keys` fields as `list[bytes]`,
-and all other fields as `bytes`.
+and all other fields as `bytes`. `encode_holders` and `decode_holders` convert a list of holders.
 """
 
 from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
-from ticketing_spec.model import HEADER_BYTES, Field, Frame, Spec
+from ticketing_spec.model import HEADER_BYTES, HOLDER_FIELDS, HOLDER_FIXED_BYTES, Field, Frame, Spec
 
 Value = int | bytes | list[bytes]
 Fields = Mapping[str, Value | Sequence[bytes]]
@@ -19,12 +20,20 @@ Fields = Mapping[str, Value | Sequence[bytes]]
 LAYERS = ("stream", "frame", "body", "request", "state")
 
 
+class Holder(NamedTuple):
+    """An entry in the list of a `holders` frame."""
+
+    token: int
+    limit: int
+    remaining_ms: int
+    label: bytes
+
+
 class Malformed(ValueError):
     """Raised if bytes or field values violate the protocol.
 
     `field` is the name of the invalid field, or "". `layer` is the stage at which a receiver
-    detects
-    the error:
+    detects the error:
 
     stream: the input is truncated or has trailing bytes
     frame: the op or the length is invalid, which the receiver detects before it reads the body
@@ -121,6 +130,45 @@ def split(spec: Spec, direction: str, data: bytes) -> tuple[list[bytes], bytes]:
     return frames, data
 
 
+def encode_holders(holders: Iterable[Holder]) -> bytes:
+    """Return the bytes of a list of holders, without checking that they are valid."""
+    out = b""
+    for token, limit, remaining_ms, label in holders:
+        numbers = (token, limit, remaining_ms, len(label))
+        for value, (_, size) in zip(numbers, HOLDER_FIELDS, strict=True):
+            out += value.to_bytes(size, "big")
+        out += label
+    return out
+
+
+def decode_holders(spec: Spec, data: bytes) -> list[Holder]:
+    """Return the entries of a list of holders. Raise Malformed if the list is invalid."""
+    field = spec.frame("server", "holders").fields[-1]
+    holders: list[Holder] = []
+    while data:
+        name = f"holder {len(holders) + 1}"
+        if len(data) < HOLDER_FIXED_BYTES:
+            raise _bad(field, f"{name} runs past the body")
+        numbers = []
+        for _, size in HOLDER_FIELDS:
+            numbers.append(int.from_bytes(data[:size], "big"))
+            data = data[size:]
+        token, limit, remaining_ms, length = numbers
+        label, data = data[:length], data[length:]
+        if len(label) < length:
+            raise _bad(field, f"the label of {name} runs past the body")
+        if limit == 0:
+            raise _bad(field, f"{name} has a limit of 0")
+        if length > spec.constant("label_bytes_max"):
+            raise _bad(field, f"the label of {name} has {length} bytes")
+        if not _is_plain_utf8(label):
+            raise _bad(field, f"the label of {name} is not UTF-8 without control characters")
+        holders.append(Holder(token, limit, remaining_ms, label))
+    if len(holders) > field.max:
+        raise _bad(field, f"{field.name} has {len(holders)} holders, not 0 to {field.max}")
+    return holders
+
+
 def _encode_fields(spec: Spec, frame: Frame, fields: Fields) -> bytes:
     unknown = set(fields) - {f.name for f in frame.fields}
     if unknown:
@@ -133,6 +181,7 @@ def _encode_fields(spec: Spec, frame: Frame, fields: Fields) -> bytes:
         if field.name not in fields:
             raise KeyError(f"{frame.name} lacks its field {field.name}")
         out += _encode_value(spec, frame, field, fields[field.name])
+    _check_label(frame, fields)
     return out
 
 
@@ -167,7 +216,23 @@ def _decode_fields(spec: Spec, frame: Frame, body: bytes) -> dict[str, Value]:
         value: int | bytes = int.from_bytes(data, "big") if field.is_integer else data
         check_value(spec, field, value)
         values[field.name] = value
+    _check_label(frame, values)
     return values
+
+
+def _check_label(frame: Frame, fields: Fields) -> None:
+    """Check the characters of a hello's label, which depend on the hello's version."""
+    field = frame.tail
+    if field is None or field.type != "label":
+        return
+    label, version = fields[field.name], fields["version"]
+    assert isinstance(label, bytes)
+    assert isinstance(version, int)
+    if field.utf8_since is not None and version >= field.utf8_since:
+        if not _is_plain_utf8(label):
+            raise _bad(field, f"{field.name} is not UTF-8 without control characters")
+    elif not _is_printable(label, lowest=0x21):
+        raise _bad(field, f"{field.name} has bytes other than printable ASCII without space")
 
 
 def check_value(spec: Spec, field: Field, value: int | bytes) -> None:
@@ -178,12 +243,13 @@ def check_value(spec: Spec, field: Field, value: int | bytes) -> None:
         if field.enum is not None and spec.enum(field.enum).name_of(value) is None:
             raise _bad(field, f"{field.name} {value} is not a known {field.enum}")
         return
+    if field.type == "holders":
+        decode_holders(spec, value)
+        return
     if not field.min <= len(value) <= field.max:
         raise _bad(field, f"{field.name} has {len(value)} bytes, not {field.min} to {field.max}")
     if field.const is not None and value != field.const:
         raise _bad(field, f"{field.name} is not {field.const!r}")
-    if field.type == "label" and not _is_printable(value, lowest=0x21):
-        raise _bad(field, f"{field.name} has bytes other than printable ASCII without space")
     _check_forbidden(field, value)
 
 
@@ -199,6 +265,13 @@ def _check_forbidden(field: Field, key: bytes) -> None:
 
 def _is_printable(data: bytes, lowest: int) -> bool:
     return all(lowest <= byte <= 0x7E for byte in data)
+
+
+def _is_plain_utf8(data: bytes) -> bool:
+    try:
+        return not any(c < " " or "\x7f" <= c <= "\x9f" for c in data.decode())
+    except UnicodeDecodeError:
+        return False
 
 
 def _decode_keys(field: Field, frame: Frame, data: bytes) -> list[bytes]:

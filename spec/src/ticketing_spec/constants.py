@@ -21,6 +21,9 @@ class Named:
 def constants(spec: Spec) -> Iterator[Named]:
     """Yield a spec's constants in the order they appear in the generated files."""
     yield Named("Protocol", "PROTOCOL_VERSION", spec.version, "The version of this spec.")
+    if spec.min_version < spec.version:
+        about = "The lowest version that peers still speak."
+        yield Named("Protocol", "PROTOCOL_VERSION_MIN", spec.min_version, about)
     for direction, prefix in (("client", "OP"), ("server", "REPLY")):
         for frame in spec.frames_of(direction):
             assert frame.op is not None

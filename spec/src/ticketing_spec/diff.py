@@ -1,8 +1,9 @@
-"""Compares the spec with its frozen copy.
+"""Compares the spec with its frozen copies.
 
-`frozen/v4.toml` is a copy of `ticketing.toml`. If the copy contains `frozen = true`, version 4 of
-the protocol has been released, and changes that could break existing peers are errors. Otherwise,
-changes are reported but never treated as errors.
+`frozen/vN.toml` is a copy of `ticketing.toml` at version N, and is compared with the parts of the
+spec that belong to that version. If the copy contains `frozen = true`, the version has been
+released, and changes that could break existing peers are errors. Otherwise, changes are reported
+but never treated as errors.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ticketing_spec.model import SPEC_DIR, SpecError, read_toml
+from ticketing_spec.model import SPEC_DIR, SpecError, read_toml, view
 
-FROZEN = SPEC_DIR / "frozen" / "v4.toml"
+FROZEN = SPEC_DIR / "frozen"
 
 # Existing peers rely on these parts of the spec. A peer that receives an unknown op, role or error
 # code closes the connection, so even an addition requires a new version of the protocol.
@@ -83,13 +84,13 @@ def _values(
             yield Change(f"{place}, {name}", what, breaking and name not in PROSE)
 
 
-def report(present_path: Path, frozen_path: Path = FROZEN) -> tuple[list[str], bool]:
+def report(present_path: Path, frozen_path: Path) -> tuple[list[str], bool]:
     """Return the `diff` command's output lines, and whether the changes are allowed."""
     _, frozen = read_toml(frozen_path)
     _, present = read_toml(present_path)
     if "frozen" not in frozen:
         raise SpecError(f"{frozen_path.name}: lacks frozen; expected true or false")
-    listed = list(changes(frozen, present))
+    listed = list(changes(view(frozen), view(present, frozen["protocol"]["version"])))
     lines = [f"{'BREAKING' if c.breaking else 'harmless'}  {c.place}: {c.what}" for c in listed]
     breaking = sum(c.breaking for c in listed)
     if not listed:
@@ -99,10 +100,12 @@ def report(present_path: Path, frozen_path: Path = FROZEN) -> tuple[list[str], b
         return lines, True
     if breaking:
         lines.append(f"{breaking} changes break released bytes; they need a new version")
+    else:
+        lines.append(f"the bytes of frozen/{frozen_path.name} are unchanged")
     return lines, not breaking
 
 
-def freeze(present_path: Path, frozen_path: Path = FROZEN, *, released: bool) -> None:
+def freeze(present_path: Path, frozen_path: Path, *, released: bool) -> None:
     """Update the frozen copy. If `released` is true, the copy becomes final.
 
     Raise SpecError if the copy is already final.

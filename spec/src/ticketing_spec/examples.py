@@ -31,13 +31,18 @@ def _shown(spec: Spec, direction: str, wire: bytes) -> list[str]:
 
 
 def greeting_wire(spec: Spec) -> bytes:
-    fields: Fields = {"min_version": 4, "max_version": 4, "mode": 0, "slot": 255}
+    fields: Fields = {
+        "min_version": spec.min_version,
+        "max_version": spec.version,
+        "mode": 0,
+        "slot": 255,
+    }
     return codec.encode_preamble(spec, "greeting", {**fields, "nonce": SERVER_NONCE})
 
 
 def hello_fields(spec: Spec) -> Fields:
     fields: Fields = {
-        "version": 4,
+        "version": spec.version,
         "client_id": CLIENT_ID,
         "connection": 1,
         "client_nonce": codec.client_nonce(spec, SEED, 1),

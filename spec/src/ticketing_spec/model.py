@@ -17,7 +17,10 @@ SPEC_DIR = Path(__file__).resolve().parents[2]
 SPEC_FILES = {"ticketing": "ticketing.toml", "version3": "version3.toml"}
 HEADER_BYTES = 3
 INTEGER_BYTES = {"u8": 1, "u16": 2, "u32": 4, "u64": 8}
-TAIL_TYPES = ("key", "keys", "label", "address", "text")
+TAIL_TYPES = ("key", "keys", "holders", "label", "address", "text")
+HOLDER_FIELDS = (("token", 8), ("limit", 2), ("remaining_ms", 4), ("label_length", 1))
+"""The names and sizes of the integers that precede the label in each entry of a `holders` list."""
+HOLDER_FIXED_BYTES = sum(size for _, size in HOLDER_FIELDS)
 
 
 class SpecError(Exception):
@@ -149,8 +152,8 @@ class Metric:
 class Field:
     """A field in a frame.
 
-    For an integer field, `min` and `max` limit the value. For a key set, they limit the number of
-    keys. For any other type, they limit the length.
+    For an integer field, `min` and `max` limit the value. For a key set or a list of holders,
+    they limit the number of entries. For any other type, they limit the length.
     """
 
     name: str
@@ -166,6 +169,8 @@ class Field:
     refusal: str | None
     """The error to return if the field's value is invalid. If this is None, an invalid value closes
     the connection."""
+    utf8_since: int | None
+    """The lowest version of a hello whose label may be UTF-8. Other labels are ASCII."""
     origin: str
     about: str
 
@@ -190,6 +195,8 @@ class Frame:
     fields: tuple[Field, ...]
     key_bytes: tuple[int, int]
     """The minimum and maximum key lengths, which also limit a key set's encoded size."""
+    label_bytes_max: int
+    """The maximum label length, which limits the encoded size of a list of holders."""
 
     @property
     def op_char(self) -> str:
@@ -213,6 +220,9 @@ class Frame:
         if tail.type == "keys":
             low = 1 + tail.min * (1 + self.key_bytes[0])
             high = 1 + tail.max * (1 + self.key_bytes[1])
+        elif tail.type == "holders":
+            low = tail.min * HOLDER_FIXED_BYTES
+            high = tail.max * (HOLDER_FIXED_BYTES + self.label_bytes_max)
         return self.fixed_bytes + low, self.fixed_bytes + high
 
     def offsets(self) -> list[tuple[int, Field]]:
@@ -233,6 +243,7 @@ class Spec:
     raw: Mapping[str, Any]
     name: str
     version: int
+    min_version: int
     constants: tuple[Constant, ...]
     contexts: tuple[Context, ...]
     enums: tuple[Enum, ...]
@@ -285,20 +296,30 @@ class Spec:
         raise KeyError(f"no preamble is named {name!r}; choose from: {names}")
 
 
-def load_spec(name: str = "ticketing", directory: Path = SPEC_DIR) -> Spec:
-    """Load the version 4 spec, or the version 3 spec if `name` is "version3".
+def load_spec(
+    name: str = "ticketing", directory: Path = SPEC_DIR, version: int | None = None
+) -> Spec:
+    """Load the current spec, or the version 3 spec if `name` is "version3".
+
+    `version` selects an earlier version that the file describes, such as 4.
 
     Raise SpecError if the file is missing or isn't valid TOML. Use `ticketing_spec.check` to find
     other errors.
     """
     if name not in SPEC_FILES:
         raise SpecError(f"no spec is named {name!r}; choose from: {', '.join(SPEC_FILES)}")
-    return read_spec(directory / SPEC_FILES[name])
+    return read_spec(directory / SPEC_FILES[name], version)
 
 
-def read_spec(path: Path) -> Spec:
+def load_version(version: int) -> Spec:
+    """Load the spec of any protocol version. Raise SpecError if there is no such version."""
+    return load_spec("version3" if version == 3 else "ticketing", version=version)
+
+
+def read_spec(path: Path, version: int | None = None) -> Spec:
     """Read a spec file. Raise SpecError if the file is missing or isn't valid TOML."""
-    return build_spec(path.name, *read_toml(path))
+    data, raw = read_toml(path)
+    return build_spec(path.name, data, view(raw, version))
 
 
 def read_toml(path: Path) -> tuple[bytes, dict[str, Any]]:
@@ -310,6 +331,37 @@ def read_toml(path: Path) -> tuple[bytes, dict[str, Any]]:
         return data, tomllib.loads(data.decode())
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         raise SpecError(f"{path.name}: is not toml: {error}") from error
+
+
+def view(raw: Mapping[str, Any], version: int | None = None) -> dict[str, Any]:
+    """Return the parts of a spec file that belong to one version, by default the highest.
+
+    Raise SpecError if the file does not describe that version.
+    """
+    low, high = raw["protocol"]["min_version"], raw["protocol"]["version"]
+    wanted = high if version is None else version
+    if not low <= wanted <= high:
+        raise SpecError(f"the spec has no version {wanted}; expected {low} to {high}")
+
+    def belongs(entry: Any) -> bool:
+        if not isinstance(entry, dict):
+            return True
+        return bool(entry.get("since", wanted) <= wanted <= entry.get("until", wanted))
+
+    def pruned(value: Any) -> Any:
+        if isinstance(value, list):
+            return [pruned(entry) for entry in value if belongs(entry)]
+        if isinstance(value, Mapping):
+            return {
+                name: pruned(inner)
+                for name, inner in value.items()
+                if name != "until" and not (name == "utf8_since" and inner > wanted)
+            }
+        return value
+
+    result: dict[str, Any] = pruned(raw)
+    result["protocol"]["version"] = wanted
+    return result
 
 
 def build_spec(file: str, data: bytes, raw: dict[str, Any]) -> Spec:
@@ -357,6 +409,7 @@ def build_spec(file: str, data: bytes, raw: dict[str, Any]) -> Spec:
         raw=raw,
         name=raw["protocol"]["name"],
         version=raw["protocol"]["version"],
+        min_version=raw["protocol"]["min_version"],
         constants=constants,
         contexts=contexts,
         enums=enums,
@@ -364,7 +417,10 @@ def build_spec(file: str, data: bytes, raw: dict[str, Any]) -> Spec:
         digests=digests,
         preambles=_frames(raw.get("preamble", []), numbers, texts),
         frames=_frames(raw.get("frame", []), numbers, texts),
-        requirements=tuple(Requirement(**r) for r in raw.get("requirement", [])),
+        requirements=tuple(
+            Requirement(r["id"], r["side"], r["level"], r["text"])
+            for r in raw.get("requirement", [])
+        ),
         malformed=tuple(
             MalformedCase(m["id"], m["side"], m["layer"], m.get("spoil"), m.get("error"), m["why"])
             for m in raw.get("malformed", [])
@@ -399,6 +455,7 @@ def _frames(
             replies=tuple(t.get("replies", [])),
             fields=tuple(_field(f, numbers, texts) for f in t["fields"]),
             key_bytes=key_bytes,
+            label_bytes_max=numbers.get("label_bytes_max", 0),
         )
         for t in tables
     )
@@ -427,6 +484,7 @@ def _field(
         const=None if const is None else texts[const],
         forbidden=bytes.fromhex(table.get("forbidden", "")),
         refusal=table.get("refusal"),
+        utf8_since=table.get("utf8_since"),
         origin=table["origin"],
         about=table["about"],
     )

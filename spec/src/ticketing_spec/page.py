@@ -20,7 +20,7 @@ def render(spec: Spec, version3: Spec, template: str, header: str) -> str:
 
     Raise SpecError if a template marker is unknown, or if the page omits any of the spec's rules.
     """
-    shown: dict[int, set[str]] = {3: set(), 4: set()}
+    shown: dict[int, set[str]] = {version3.version: set(), spec.version: set()}
 
     def replace(match: re.Match[str]) -> str:
         words = match.group(1).split()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from ticketing_spec.codec import Value
+from ticketing_spec.codec import Holder, Value, encode_holders
 from ticketing_spec.model import Field, Frame, Spec
 
 PATTERN = 0x0102030405060708
@@ -26,12 +26,28 @@ FLAGS = {
     "set-prefix": "Keys of the set are prefixes of one another: the shorter one comes first.",
     "set-order": "Keys whose order as unsigned bytes differs from another order.",
     "text": "The shortest and longest text or address, and every printable character.",
+    "label-text": "A label with spaces, or with characters of several bytes.",
+    "holders": "A list of holders of some size, or with a number or a label at its edge.",
     "tolerated": "A sender must not send it, a receiver must take it.",
     "malformed": "No correct peer sends it: a receiver rejects it at the layer named.",
     "hash": "A hash over given inputs.",
     "empty-secret": "An empty HMAC key; one zero byte gives the same result.",
     "long-secret": "A secret longer than the block of SHA-256 (64 bytes), which HMAC hashes first.",
 }
+
+UTF8_LABELS = {
+    "spaces": " billing worker 7 ",
+    "utf8-2": "müller-café",
+    "utf8-3": "請求サービス",
+    "utf8-4": "🎫" * 16,
+    "after-controls": "~\u00a0",
+    "around-surrogates": "\ud7ff\ue000",
+    "byte-order-mark": "\ufeffa",
+    "replacement": "\ufffd",
+    "separators": "a\u2028\u200bb",
+    "highest": "\uffff\U0010ffff",
+}
+"""Labels that are valid from version 5 on. Some are changed or refused by careless decoders."""
 
 
 @dataclass(frozen=True)
@@ -63,9 +79,13 @@ def typical(spec: Spec, field: Field) -> Value:
         "keepalive_s": 5,
         "version": spec.version,
         "connection": 1,
-        "min_version": spec.version,
+        "min_version": spec.min_version,
         "max_version": spec.version,
         "slot": 255,
+        "limit": 3,
+        "holders": 2,
+        "waiters": 5,
+        "paused_ms": 0,
     }
     if field.name in by_name:
         return by_name[field.name]
@@ -74,6 +94,9 @@ def typical(spec: Spec, field: Field) -> Value:
     by_type: dict[str, Value] = {
         "key": b"orders/42",
         "keys": [b"orders/41", b"orders/42"],
+        "holders": encode_holders(
+            [Holder(1_000_001, 3, 29_500, b"host:1234;test/0.1.0"), Holder(1_000_002, 3, 12, b"")]
+        ),
         "label": b"host:1234;test/0.1.0",
         "address": b"127.0.0.1:5225" if field.name == "leader" else b"",
         "text": b"lease_ms is 0; takes 1 to 4294967294",
@@ -110,6 +133,10 @@ def highest(spec: Spec, field: Field) -> Value:
         return field.max
     if field.type == "keys":
         return longest_set(spec, field)
+    if field.type == "holders":
+        label = b"~" * spec.constant("label_bytes_max")
+        tokens = range(2**64 - field.max, 2**64)
+        return encode_holders(Holder(token, 0xFFFF, 2**32 - 1, label) for token in tokens)
     if field.const is not None:
         return field.const
     if field.type == "key":
@@ -141,6 +168,8 @@ def samples(spec: Spec, field: Field) -> Iterator[Sample]:
         yield from _keys(spec, field)
     elif field.type == "keys":
         yield from _sets(spec, field)
+    elif field.type == "holders":
+        yield from _holders(field)
     elif field.is_tail:
         yield from _texts(field)
     elif field.const is None:
@@ -247,6 +276,22 @@ def _sets(spec: Spec, field: Field) -> Iterator[Sample]:
             yield sample
 
 
+def _holders(field: Field) -> Iterator[Sample]:
+    lists = {
+        "none": [],
+        "exclusive": [Holder(1, 1, 0, b"a")],
+        "no-label": [Holder(1, 2, 1, b"")],
+        "most": [Holder(i + 1, 0xFFFF, i, b"") for i in range(field.max)],
+        "pattern": [Holder(PATTERN, 0x0102, 0x01020304, b"p")],
+        "edges": [Holder(2**53 + 1, 0x8000, 2**31, b"a"), Holder(2**63, 0xFFFE, 2**32 - 2, b"b")],
+    }
+    for slug, label in UTF8_LABELS.items():
+        lists[f"label-{slug}"] = [Holder(1, 1, 1000, label.encode())]
+    for slug, holders in lists.items():
+        why = f"{field.name}: {slug}, {len(holders)} listed"
+        yield Sample(f"{field.name}-{slug}", encode_holders(holders), "holders", why)
+
+
 def _texts(field: Field) -> Iterator[Sample]:
     name = field.name
     values: dict[str, bytes] = {"shortest": b"x" * field.min, "longest": b"x" * field.max}
@@ -262,6 +307,9 @@ def _texts(field: Field) -> Iterator[Sample]:
         values |= {"printable-1": PRINTABLE[: field.max], "printable-2": PRINTABLE[field.max :]}
     for slug, value in values.items():
         yield Sample(f"{name}-{slug}", value, "text", f"{name}: {slug}, {len(value)} bytes")
+    if field.utf8_since is not None:
+        for slug, label in UTF8_LABELS.items():
+            yield Sample(f"{name}-{slug}", label.encode(), "label-text", f"{name}: {slug}")
     if field.type == "text":
         why = f"{name} has bytes that are not printable; they are shown as ?"
         yield Sample(f"{name}-unprintable", b"\x1b[31m\xff\n", "tolerated", why)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from ticketing_spec import codec
 from ticketing_spec.codec import Malformed
-from ticketing_spec.model import HEADER_BYTES, Field, Frame, Spec, SpecError
+from ticketing_spec.model import HEADER_BYTES, HOLDER_FIELDS, Field, Frame, Spec, SpecError
 from ticketing_spec.samples import typical_fields
 
 HEX_BYTES_PER_LINE = 16
@@ -57,6 +57,8 @@ def _field_rows(spec: Spec, frame: Frame, body: bytes, offset: int) -> Iterator[
         data = body[start:] if field.is_tail else body[start : start + (field.size or 0)]
         if field.type == "keys":
             yield from _keys_rows(data, offset + start)
+        elif field.type == "holders":
+            yield from _holders_rows(data, offset + start)
         else:
             yield Row(offset + start, data, field.name, _value(spec, field, data))
 
@@ -74,6 +76,19 @@ def _keys_rows(data: bytes, offset: int) -> Iterator[Row]:
         number += 1
 
 
+def _holders_rows(data: bytes, offset: int) -> Iterator[Row]:
+    at = 0
+    while at < len(data):
+        for name, size in HOLDER_FIELDS:
+            part = data[at : at + size]
+            number = int.from_bytes(part, "big")
+            yield Row(offset + at, part, name, str(number))
+            at += size
+        if number:
+            yield Row(offset + at, data[at : at + number], "label", text(data[at : at + number]))
+            at += number
+
+
 def _value(spec: Spec, field: Field, data: bytes) -> str:
     if not field.is_integer:
         return text(data) if field.is_tail or field.const is not None else f"{len(data)} bytes"
@@ -83,6 +98,8 @@ def _value(spec: Spec, field: Field, data: bytes) -> str:
     unit = f" {field.unit}" if field.unit in ("ms", "s") else ""
     if field.name in ("wait_ms",) and number in (0, 0xFFFFFFFF):
         return f"{number}{unit}, {'a try' if number == 0 else 'for ever'}"
+    if field.name == "limit" and number == field.max:
+        return f"{number}, shared"
     return f"{number}{unit}"
 
 

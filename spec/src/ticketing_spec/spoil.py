@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from ticketing_spec import codec
-from ticketing_spec.codec import Value
+from ticketing_spec.codec import Holder, Value, encode_holders
 from ticketing_spec.model import Field, Frame, Spec
 from ticketing_spec.samples import typical_fields
 
@@ -49,7 +49,7 @@ def small_body(spec: Spec, frame: Frame) -> bytes:
     A short body keeps the number of truncation test cases small.
     """
     short = {"key": b"k", "keys": keys_bytes([b"a", b"b"]), "label": b"l", "text": b"t"}
-    short["address"] = b"h:1"
+    short |= {"address": b"h:1", "holders": encode_holders([Holder(1, 1, 1, b"l")])}
     tail = frame.tail
     return sample_body(spec, frame, {tail.name: short[tail.type]} if tail else {})
 
@@ -138,8 +138,50 @@ def _with_field(
 
 
 def label_bytes(spec: Spec, direction: str) -> Spoilt:
+    hello = spec.frame(direction, "hello")
     for byte in (0x00, 0x0A, 0x1F, 0x20, 0x7F, 0x80, 0xFF):
-        spoil = _with_tail("label", f"{byte:02x}", b"host:1" + bytes([byte]) + b"x")
+        replaced = {"version": b"\4", "label": b"host:1" + bytes([byte]) + b"x"}
+        yield hello.name, f"{byte:02x}", raw_frame(hello, sample_body(spec, hello, replaced))
+
+
+BAD_UTF8_LABELS = {
+    "nul": b"a\0b",
+    "newline": b"a\n",
+    "1f": b"a\x1fb",
+    "delete": b"a\x7fb",
+    "u0080": b"a\xc2\x80b",
+    "u009f": b"a\xc2\x9fb",
+    "continuation": b"a\x80b",
+    "ff": b"a\xffb",
+    "cut": "a東".encode()[:-1],
+    "interrupted": b"a\xe6\x9db",
+    "overlong-2": b"a\xc1\x81",
+    "overlong-3": b"a\xe0\x9f\xbf",
+    "overlong-4": b"a\xf0\x8f\xbf\xbf",
+    "surrogate": b"a\xed\xa0\x80",
+    "too-high": b"a\xf4\x90\x80\x80",
+}
+
+
+def label_utf8(spec: Spec, direction: str) -> Spoilt:
+    for slug, label in BAD_UTF8_LABELS.items():
+        yield from _with_tail("label", slug, label)(spec, direction)
+
+
+def _with_holders(slug: str, *holders: Holder) -> Callable[[Spec, str], Spoilt]:
+    return _with_tail("holders", slug, encode_holders(holders))
+
+
+def holder_label_utf8(spec: Spec, direction: str) -> Spoilt:
+    for slug, label in BAD_UTF8_LABELS.items():
+        yield from _with_holders(slug, Holder(1, 1, 1, label))(spec, direction)
+
+
+def holders_short(spec: Spec, direction: str) -> Spoilt:
+    whole = encode_holders([Holder(1, 2, 1, b"a")])
+    last = encode_holders([Holder(2, 2, 1, b"bc")])
+    for size in range(1, len(last)):
+        spoil = _with_tail("holders", f"{size}-of-{len(last)}", whole + last[:size])
         yield from spoil(spec, direction)
 
 
@@ -217,6 +259,13 @@ SPOILERS: dict[str, Callable[..., Spoilt]] = {
     "label_empty": _with_tail("label", "0", b""),
     "label_too_long": _with_tail("label", "65", b"l" * 65),
     "label_bytes": label_bytes,
+    "label_utf8": label_utf8,
+    "limit_low": _with_field("limit", 0, 1),
+    "holders_short": holders_short,
+    "holders_17": _with_holders("17", *(Holder(i + 1, 0xFFFF, 1, b"") for i in range(17))),
+    "holder_limit_zero": _with_holders("last", Holder(1, 2, 1, b"a"), Holder(2, 0, 1, b"b")),
+    "holder_label_too_long": _with_holders("65", Holder(1, 1, 1, b"l" * 65)),
+    "holder_label_utf8": holder_label_utf8,
     "forbidden_key": forbidden_key,
     "forbidden_in_set": forbidden_in_set,
     "enum": enum,

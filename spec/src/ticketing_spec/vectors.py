@@ -125,6 +125,9 @@ def _variants(spec: Spec, frame: Frame) -> Iterator[tuple[str, str, str, Fields]
     for each in frame.fields:
         for sample in samples(spec, each):
             yield sample.slug, sample.flag, sample.why, {**base, each.name: sample.value}
+    if frame.name == "hello" and spec.min_version < spec.version:
+        why = "the hello for a server that speaks only the lowest version"
+        yield "version-older", "typical", why, {**base, "version": spec.min_version}
 
 
 def _wire(spec: Spec, frame: Frame, fields: Fields, *, tolerated: bool) -> bytes:
@@ -218,7 +221,7 @@ SECRETS = {
 def hash_vectors(spec: Spec) -> Iterator[Vector]:
     prefix = f"v{spec.version}/hash"
     if any(d.name == "client_nonce" for d in spec.digests):
-        yield from _version4_hashes(spec, prefix)
+        yield from _hello_hashes(spec, prefix)
     else:
         yield from _version3_hashes(spec, prefix)
     for slug, cluster in (("one", b"c1"), ("bytes", pattern_bytes(16)), ("empty", b"")):
@@ -253,7 +256,7 @@ def _greeting(spec: Spec, **changes: Value) -> bytes:
     )
 
 
-def _version4_hashes(spec: Spec, prefix: str) -> Iterator[Vector]:
+def _hello_hashes(spec: Spec, prefix: str) -> Iterator[Vector]:
     hello = typical_fields(spec, spec.frame("client", "hello"))
     welcome = typical_fields(spec, spec.frame("server", "welcome"))
     del hello["mac"], welcome["proof"]
@@ -277,6 +280,14 @@ def _version4_hashes(spec: Spec, prefix: str) -> Iterator[Vector]:
           "client_nonce": b"\xff" * 16, "label": b"~" * 64},
          {"role": 3, "keepalive_s": 3600, "fingerprint": b"\xff" * 32, "leader": b"~" * 260}),
     ]  # fmt: skip
+    if spec.min_version < spec.version:
+        older = spec.min_version
+        cases += [
+            ("older", "a server that speaks only the lowest version", plain,
+             _greeting(spec, max_version=older), {"version": older}, {}),
+            ("label-utf8", "a label in UTF-8", plain, _greeting(spec),
+             {"label": "請求 müller;test/0.1.0".encode()}, {}),
+        ]  # fmt: skip
     for slug, why, secret, greeting, changed_hello, changed_welcome in cases:
         inputs = {**hello, **changed_hello}
         yield Vector(

@@ -1,8 +1,9 @@
 -- A dissector for Wireshark, tested with 4.0. Put it into the folder of personal Lua plugins.
--- Version 4 is on the port of its preference; version 3 has no default port: set its preference
--- or use "Decode As". Inside TLS the streams are the same.
+-- Versions 4 and 5 are on the port of the preference; version 3 has no default port: set its
+-- preference or use "Decode As". Inside TLS the streams are the same.
 
 local HEADER_BYTES = 3
+local HOLDER_FIXED_BYTES = 15
 local tcp_stream = Field.new("tcp.stream")
 
 -- Bytes as text: everything but printable ASCII is escaped.
@@ -41,6 +42,21 @@ local function install(version)
     if at ~= range:len() then return "bytes are left after the keys" end
   end
 
+  local function add_holders(tree, range)
+    local at = 0
+    while at < range:len() do
+      local label_at = at + HOLDER_FIXED_BYTES
+      if label_at > range:len() then return "a holder runs past the body" end
+      local size = range(label_at - 1, 1):uint()
+      if label_at + size > range:len() then return "a label runs past the body" end
+      tree:add(f.token, range(at, 8))
+      tree:add(f.limit, range(at + 8, 2))
+      tree:add(f.remaining_ms, range(at + 10, 4))
+      if size > 0 then tree:add(f.label, range(label_at, size), shown(range(label_at, size))) end
+      at = label_at + size
+    end
+  end
+
   -- Adds the fields (name, size, whether it is text) of a body that has a legal length; returns what is wrong, if anything.
   local function add_fields(tree, frame, buffer, at, length)
     local stop = at + length
@@ -48,6 +64,9 @@ local function install(version)
       local name, size = field[1], field[2]
       if size == "keys" then
         return add_keys(tree, buffer(at, stop - at))
+      elseif size == "holders" then
+        if stop == at then return nil end
+        return add_holders(tree:add(f[name], buffer(at, stop - at)), buffer(at, stop - at))
       elseif size == "tail" then
         if stop > at then tree:add(f[name], buffer(at, stop - at), shown(buffer(at, stop - at))) end
         return nil

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ticketing_spec.model import Enum, EnumValue, Field, Frame, Spec
+from ticketing_spec.model import HOLDER_FIELDS, Enum, EnumValue, Field, Frame, Spec
 
 SIZES = {"u8": "u1", "u16": "u2", "u32": "u4", "u64": "u8"}
 
@@ -18,6 +18,7 @@ def emit(spec: Spec, header: str) -> str:
     for preamble in spec.preambles:
         lines += _preamble_type(preamble)
     lines += _set_type(spec)
+    lines += _holders_type(spec)
     lines += ["", "enums:"]
     for enum in _enums(spec):
         lines.append(f"  {enum.name}:")
@@ -115,6 +116,8 @@ def _field(field: Field) -> Iterator[str]:
         yield from _valid(field)
     elif field.type == "keys":
         yield "        type: set_of_keys"
+    elif field.type == "holders":
+        yield "        type: list_of_holders"
     elif field.is_tail:
         yield "        size-eos: true"
     else:
@@ -148,6 +151,20 @@ def _set_type(spec: Spec) -> Iterator[str]:
     yield f"          min: {spec.constant('key_bytes_min')}"
     yield f"          max: {spec.constant('key_bytes_max')}"
     yield from ["      - id: key", "        size: length"]
+
+
+def _holders_type(spec: Spec) -> Iterator[str]:
+    yield from ["  list_of_holders:", "    seq:", "      - id: holders", "        type: holder"]
+    yield "        repeat: eos"
+    yield from ["      - id: rest", "        size-eos: true", "        valid:"]
+    yield f"          expr: 'holders.size <= {spec.constant('inspect_holders_max')}'"
+    yield from ["  holder:", "    seq:"]
+    bounds = {"limit": "min: 1", "label_length": f"max: {spec.constant('label_bytes_max')}"}
+    for name, size in HOLDER_FIELDS:
+        yield from [f"      - id: {name}", f"        type: u{size}"]
+        if name in bounds:
+            yield from ["        valid:", f"          {bounds[name]}"]
+    yield from ["      - id: label", "        size: label_length"]
 
 
 def _enums(spec: Spec) -> Iterator[Enum]:

@@ -30,7 +30,10 @@ def _typed(item: Named) -> str:
     if item.name.startswith(("ERROR_", "MODE_", "ROLE_", "DROP_", "SLOT_", "PROTOCOL_")):
         kind = "usize" if "BYTES" in item.name else "u8"
         return f"{kind} = {item.value}"
-    if item.name.endswith(("BYTES", "BYTES_MIN", "BYTES_MAX", "KEYS_MIN", "KEYS_MAX")):
+    if item.name.startswith("HOLDER_LIMIT_"):
+        return f"u16 = {_grouped(item.value)}"
+    counts = ("BYTES", "BYTES_MIN", "BYTES_MAX", "KEYS_MIN", "KEYS_MAX", "HOLDERS_MAX")
+    if item.name.endswith(counts):
         return f"usize = {item.value}"
     return f"u{width(item.value)} = {_grouped(item.value)}"
 

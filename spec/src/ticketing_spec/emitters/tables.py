@@ -36,7 +36,7 @@ TARGETS = (
     Target("ruby", "clients/ruby/lib/ticketing/wire/constants_gen.rb", ruby.emit),
     Target("c", "clients/c/src/wire/constants_gen.h", c.emit),
 )
-"""The constants files for protocol version 4."""
+"""The constants files for the current protocol version."""
 
 VERSION3_TARGETS = (
     Target("python", "server/src/ticketing_server/protocol/constants_v3_gen.py", python.emit),

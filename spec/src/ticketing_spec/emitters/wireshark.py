@@ -1,4 +1,4 @@
-"""Generates a Wireshark dissector for both protocol versions."""
+"""Generates a Wireshark dissector for all protocol versions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def emit(specs: tuple[Spec, ...], header: str) -> str:
 
 
 def _proto(spec: Spec) -> str:
-    return "ticketing" if spec.version == 4 else f"ticketing{spec.version}"
+    return "ticketing3" if spec.version == 3 else "ticketing"
 
 
 def _version(spec: Spec) -> list[str]:
@@ -31,10 +31,14 @@ def _version(spec: Spec) -> list[str]:
     lines.append(f'    op = ProtoField.string("{proto}.op", "Frame"),')
     lines.append(f'    length = ProtoField.uint16("{proto}.length", "Length"),')
     lines.append(f'    count = ProtoField.uint8("{proto}.count", "Keys"),')
+    if any(field.type == "holders" for field in _fields(spec)):
+        lines.append(
+            f'    remaining_ms = ProtoField.uint32("{proto}.remaining_ms", "Remaining ms"),'
+        )
     for field in _fields(spec):
         lines.append(f"    {field.name} = {_proto_field(spec, proto, field)},")
     lines += ["  }", "  local version = {", "    proto = proto,", "    fields = f,"]
-    lines.append(f"    port = {spec.constant('default_port') if spec.version == 4 else 0},")
+    lines.append(f"    port = {spec.constant('default_port') if spec.version != 3 else 0},")
     lines.append("    preambles = {")
     for preamble in spec.preambles:
         lines += _frame_row(preamble, preamble.name)
@@ -58,7 +62,8 @@ def _frame_row(frame: Frame, label: str) -> list[str]:
     )
     lines.append("        fields = {")
     for field in frame.fields:
-        size = field.size if not field.is_tail else ("keys" if field.type == "keys" else "tail")
+        tail = field.type if field.type in ("keys", "holders") else "tail"
+        size = tail if field.is_tail else field.size
         shown = f'"{size}"' if isinstance(size, str) else str(size)
         text = ", true" if field.const is not None else ""
         lines.append(f'          {{ "{field.name}", {shown}{text} }},')
@@ -85,7 +90,7 @@ def _proto_field(spec: Spec, proto: str, field: Field) -> str:
         return f'ProtoField.uint8("{name}", "{title}", base.DEC, {_values(spec.enum(field.enum))})'
     if field.is_integer:
         return f'ProtoField.{KINDS[field.type]}("{name}", "{title}", base.DEC)'
-    kind = "bytes" if field.type == "bytes" and field.const is None else "string"
+    kind = "bytes" if field.type in ("bytes", "holders") and field.const is None else "string"
     return f'ProtoField.{kind}("{name}", "{title}")'
 
 
