@@ -74,6 +74,7 @@ def ci(session: nox.Session) -> None:
 @nox.session
 def full(session: nox.Session) -> None:
     """Run every test and check. `-- --list` lists the parts, and `-- --only PART` runs one."""
+    development(checks=True, frameworks=True)
     run(session, "-m", "tools.checks", "full", *session.posargs, checks=True)
 
 

@@ -78,11 +78,14 @@ def digest(inputs: Iterable[Path]) -> str:
     return found.hexdigest()[:16]
 
 
-def development(*, checks: bool = False) -> Environment:
-    """Return the environment for tests. With `checks`, it has the tools for slower checks too."""
+def development(*, checks: bool = False, frameworks: bool = False) -> Environment:
+    """Return the environment for tests.
+
+    `checks` adds the tools for slower checks, and `frameworks` what `integrations/tests` runs.
+    """
     projects = ("spec", "server", "clients/python", "conformance")
     manifests = [ROOT / project / "pyproject.toml" for project in projects] + [_FOR_RELEASES]
-    for what in ("tests", "checks") if checks else ("tests",):
+    for what in ["tests"] + ["checks"] * checks + ["frameworks"] * frameworks:
         listing = ROOT / "tools" / f"requirements-{what}.txt"
         DEV.install(f"the tools for {what}", ["-r", str(listing)], [listing, *manifests])
     return DEV

@@ -119,6 +119,8 @@ class Levels:
         everything = python("ticketing_conformance", "--require-all")
         yield Part("conformance/all", [everything], slots=SLOTS - 1, builds=CLIENTS)
         yield Part("sim/seeds", [python("ticketing_sim")], {"PYTHONPATH": "server/sim"}, CORES)
+        # Starting the frameworks takes minutes, which CI can't spare.
+        yield replace(self._pytest("slow/integrations", "integrations/tests"), builds=CLIENTS)
         yield from self._slow()
         yield from self._divisible()
         yield self._server_suite()
