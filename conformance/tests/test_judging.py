@@ -26,7 +26,7 @@ from ticketing_spec.kaitai import ToolMissing
 from ticketing_spec.model import SPEC_DIR
 
 ACQUIRE = {"request_id": 1, "wait_ms": 0, "lease_ms": 5, "key": b"k"}
-VECTORS = sorted((SPEC_DIR / "vectors").glob("v4-*.vec"))
+VECTORS = sorted((SPEC_DIR / "vectors").glob("v5-*.vec"))
 
 
 class SpecAdapter:

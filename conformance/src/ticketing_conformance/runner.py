@@ -36,7 +36,7 @@ from ticketing_conformance.script.expressions import (
     mismatch,
     value_of,
 )
-from ticketing_conformance.streams import cut, read_piece
+from ticketing_conformance.streams import Fields, cut, read_piece
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_conformance.verbs.cluster import ClusterVerbs
 from ticketing_conformance.verbs.load import LoadVerbs
@@ -70,6 +70,7 @@ BROKEN = (RunBroken, AdapterBroken, ServerBroken, OSError)
 An OSError means that a server can't be reached.
 """
 FAILURES = (StepFailed, BadExpression, BadLine, *BROKEN)
+VERSION5_FRAMES = ("acquire_limited", "inspect")
 TRANSCRIPT_LINES_MAX = 5_000
 
 
@@ -461,13 +462,17 @@ def check_captures(captures: list[Capture]) -> None:
             continue
         pieces, rest = cut("client", capture.connection.up.whole())
         where = f"connection {capture.connection.number} of {capture.name}"
+        hello: Fields = {}
         for number, piece in enumerate(pieces):
             try:
-                name, _ = read_piece("client", number, piece)
+                name, fields = read_piece("client", number, piece)
             except Malformed as error:
                 raise StepFailed(f"{where}: the client sent {piece.hex()}: {error}") from None
             if (name == "hello") != (number == 0):
                 raise StepFailed(f"{where}: frame {number + 1} of the client is {name}")
+            hello = hello or fields
+            if name in VERSION5_FRAMES and hello["version"] == 4:
+                raise StepFailed(f"{where}: the client sent {name} after a version 4 hello")
         if rest and capture.connection.up.ended == "eof":
             raise StepFailed(f"{where}: the client's stream ends with half a frame: {rest.hex()}")
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 
-from ticketing_spec import Spec, load_spec
+from ticketing_spec import Spec, load_spec, load_version
 from ticketing_spec.codec import Malformed, decode, decode_preamble
 
 HEADER_BYTES = 3
@@ -23,8 +23,14 @@ Fields = dict[str, int | bytes | list[bytes]]
 
 @cache
 def the_spec() -> Spec:
-    """Return the version 4 protocol spec, loading it on first use."""
+    """Return the current protocol spec, loading it on first use."""
     return load_spec()
+
+
+@cache
+def spec_of(version: int) -> Spec:
+    """Return the spec of one protocol version, loading it on first use."""
+    return the_spec() if version == the_spec().version else load_version(version)
 
 
 class StreamEnded(Exception):

@@ -38,6 +38,8 @@ class Holding:
     """The reason the ticket was lost before its lease expired, or "" if it wasn't lost."""
     was_released: bool = False
     """Whether the server confirmed the release."""
+    limit: int = 1
+    """How many holders of its key the ticket tolerates, including itself."""
 
 
 @dataclass(frozen=True)
@@ -85,16 +87,27 @@ def parse(text: str) -> History:
 def faults(history: History) -> list[str]:
     """Return a description of each safety violation in the history.
 
-    It is a violation if a token is issued twice, a key has two holders at once, or a ticket is lost
-    before its lease expires.
+    It is a violation if a token is issued twice, a key has more holders at once than one of them
+    tolerates, or a ticket is lost before its lease expires.
     """
-    found = [*_granted_twice(history.holdings), *_overlaps(history.holdings)]
+    exclusive = [one for one in history.holdings if one.limit == 1]
+    found = [*_granted_twice(history.holdings), *_overlaps(exclusive)]
+    for key, together in _at_each_grant(history.holdings):
+        limits = [one.limit for one in together]
+        if max(limits) > 1 and len(together) > min(limits):
+            who = ", ".join(f"{one.who} (token {one.token})" for one in together)
+            found.append(f"{key}: {len(together)} holders with a limit of {min(limits)}: {who}")
     found += [
         f"{one.who} lost token {one.token} of {'+'.join(one.keys)} too early: {one.lost}"
         for one in history.holdings
         if one.lost
     ]
     return found
+
+
+def most_holders(holdings: Iterable[Holding]) -> int:
+    """Return the highest number of tickets that held one key at the same time."""
+    return max((len(together) for _, together in _at_each_grant(holdings)), default=0)
 
 
 def summary(found: Sequence[str]) -> str:
@@ -111,12 +124,25 @@ def _granted_twice(holdings: Iterable[Holding]) -> Iterator[str]:
             yield f"token {one.token} was granted to {other.who} and to {one.who}"
 
 
-def _overlaps(holdings: Iterable[Holding]) -> Iterator[str]:
+def _by_key(holdings: Iterable[Holding]) -> list[tuple[str, list[Holding]]]:
     by_key: dict[str, list[Holding]] = {}
     for one in holdings:
         for key in one.keys:
             by_key.setdefault(key, []).append(one)
-    for key, of_key in sorted(by_key.items()):
+    return sorted(by_key.items())
+
+
+def _at_each_grant(holdings: Iterable[Holding]) -> Iterator[tuple[str, list[Holding]]]:
+    """Yield a key and all its holders for each moment at which a client received a ticket."""
+    for key, of_key in _by_key(holdings):
+        together: list[Holding] = []
+        for one in sorted(of_key, key=lambda one: one.began_ns):
+            together = [*(other for other in together if other.ended_ns > one.began_ns), one]
+            yield key, together
+
+
+def _overlaps(holdings: Iterable[Holding]) -> Iterator[str]:
+    for key, of_key in _by_key(holdings):
         of_key.sort(key=lambda one: one.token)
         longest = of_key[0]
         for one in of_key[1:]:

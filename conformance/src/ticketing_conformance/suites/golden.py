@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ticketing_spec.codec import Malformed, client_nonce, encode, mac
+from ticketing_spec.codec import Malformed, client_nonce, decode_preamble, encode, mac
 
 from ticketing_conformance.adapters.languages import HARNESS_DIR
 from ticketing_conformance.peers.scripted_server import ScriptedConnection
@@ -131,8 +131,10 @@ class _PaperPeer(PeerVerbs):
         number = self._hellos[client] = self._hellos.get(client, 0) + 1
         seed = opening["seed"]
         assert isinstance(seed, bytes)
+        offered = decode_preamble(the_spec(), "greeting", conversation.greeting)["max_version"]
+        assert isinstance(offered, int)
         hello: Fields = {
-            "version": 4,
+            "version": min(the_spec().version, offered),
             "client_id": opening["client_id"],
             "connection": number,
             "client_nonce": client_nonce(the_spec(), seed, number),

@@ -16,7 +16,7 @@ from types import ModuleType
 from typing import Any
 
 from ticketing_spec import kaitai
-from ticketing_spec.codec import Malformed
+from ticketing_spec.codec import Holder, Malformed, encode_holders
 
 from ticketing_conformance.runner import Outcome
 from ticketing_conformance.script.context import Capture
@@ -136,6 +136,10 @@ def _fields(body: Any) -> Fields:
             continue
         if name == "keys":
             fields[name] = [key.key for key in value.keys]
+        elif name == "oldest":
+            fields[name] = encode_holders(
+                Holder(one.token, one.limit, one.remaining_ms, one.label) for one in value.holders
+            )
         elif name == "rest":
             continue
         else:

@@ -22,7 +22,7 @@ from ticketing_conformance.streams import the_spec
 from ticketing_conformance.suites.resources import Tools
 
 SUITE = "vectors"
-PREFIX = "v4-"
+PREFIX = "v5-"
 FAILURES_SHOWN_MAX = 8
 HEAD_FIELDS = ("id", "frame", "hash", "dir", "flags", "why", "wire", "error", "layer", "answer")
 HASH_VERBS = {"client_mac": "mac", "proof": "proof", "client_nonce": "nonce"}
@@ -91,7 +91,7 @@ def parse_vectors(text: str, name: str) -> list[Vector]:
 
 
 def load_checks(path: Path) -> list[Check]:
-    """Return the tests for a vector file. Only protocol version 4 vectors are tested."""
+    """Return the tests for a vector file. Only the vectors of the current version are tested."""
     if not path.name.startswith(PREFIX):
         return []
     checks: dict[str, Check] = {}

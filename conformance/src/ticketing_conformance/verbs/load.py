@@ -20,6 +20,7 @@ from ticketing_conformance.cluster.history import (
     Holding,
     faults,
     first_grants_ms,
+    most_holders,
     parse,
     percentile,
     summary,
@@ -118,6 +119,8 @@ class MemberLoad:
             "wait_ms": options["wait_ms"],
             "as": CLIENT,
         }
+        if options["limit"] > 1:
+            fields["limit"] = options["limit"]
         answer = self._ask("acquire", fields)
         began_ns = now_ns()
         if answer.status != "ok":
@@ -146,6 +149,7 @@ class MemberLoad:
                     ended_ns=ended_ns,
                     lost=str(kind) if was_lost else "",
                     was_released=released.status == "ok",
+                    limit=options["limit"],
                 )
             )
 
@@ -219,6 +223,7 @@ class LoadVerbs:
         name, url = arguments.text("as", "m"), self._url(arguments)
         options = {
             "keys": 4,
+            "limit": 1,
             "lease_ms": 10_000,
             "hold_ms": 20,
             "wait_ms": 15_000,
@@ -243,7 +248,8 @@ class LoadVerbs:
         """Stop background clients and check their combined history: `load stop l m`.
 
         The step fails if a correct server couldn't have produced that history. The result fields
-        are `tickets` (the number of tickets) and `failed` (the number of failed calls).
+        are `tickets` (the number of tickets), `most` (the most holders of one key at once) and
+        `failed` (the number of failed calls).
         """
         names = arguments.words[1:] or ["l"]
         history = History()
@@ -258,6 +264,7 @@ class LoadVerbs:
         return {
             "tickets": len(history.holdings),
             "released": sum(one.was_released for one in history.holdings),
+            "most": most_holders(history.holdings),
             "failed": len(history.failures),
             "text": summary(texts).encode(),
         }

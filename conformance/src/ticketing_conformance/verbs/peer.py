@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ticketing_spec.codec import Malformed, encode, mac
+from ticketing_spec.codec import Holder, Malformed, encode, encode_holders, mac
 
+from ticketing_conformance.adapters.values import as_list
 from ticketing_conformance.peers.scripted_server import ScriptedConnection, ScriptedServer
 from ticketing_conformance.script.context import (
     SECRET,
@@ -31,6 +32,7 @@ KEEPALIVE_S = 3600
 EXPECT_NOTHING_MS = 300
 GREETING_FIELDS = ("min_version", "max_version", "mode", "slot", "nonce")
 HELLO_FIELDS = ("version", "client_id", "connection", "client_nonce", "label")
+HOLDER_LISTS = ("tokens", "limits", "remaining_ms", "labels")
 
 
 class Conversation:
@@ -52,8 +54,8 @@ def greeting_fields(values: dict[str, Any], number: int) -> Fields:
     """
     fields = frame_fields(values)
     defaults: Fields = {
-        "min_version": 4,
-        "max_version": 4,
+        "min_version": the_spec().min_version,
+        "max_version": the_spec().version,
         "mode": 0,
         "slot": 255,
         "nonce": bytes([number % 256]) * 16,
@@ -76,6 +78,15 @@ def welcome_fields(values: dict[str, Any], secret: bytes, greeting: bytes, nonce
     if "proof" not in fields:
         fields["proof"] = proof_of_any(secret, greeting, nonce, fields)
     return fields
+
+
+def with_oldest(values: dict[str, Any]) -> dict[str, Any]:
+    """Replace the lists that describe the holders in a step with the frame's `oldest` field."""
+    if not all(name in values for name in HOLDER_LISTS):
+        return values
+    lists: list[list[Any]] = [as_list(values[name]) for name in HOLDER_LISTS]
+    oldest = encode_holders(Holder(*entry) for entry in zip(*lists, strict=True))
+    return {name: values[name] for name in values if name not in HOLDER_LISTS} | {"oldest": oldest}
 
 
 class PeerVerbs:
@@ -212,7 +223,7 @@ class PeerVerbs:
                 fields[spoilt] = _spoilt(fields[spoilt])
             data = self._encode(name, fields, loose, length)
         else:
-            fields = frame_fields(values)
+            fields = frame_fields(with_oldest(values))
             frame = the_spec().frame("server", name)
             wanted = {field.name for field in frame.fields}
             for known in ("request_id", "echo"):

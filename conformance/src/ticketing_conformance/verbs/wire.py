@@ -9,7 +9,7 @@ import socket
 from pathlib import Path
 from typing import Any
 
-from ticketing_spec import Spec, load_spec
+from ticketing_spec import Spec
 from ticketing_spec.codec import (
     Malformed,
     client_nonce,
@@ -34,6 +34,7 @@ from ticketing_conformance.streams import (
     Fields,
     StreamEnded,
     StreamSilent,
+    spec_of,
     the_spec,
 )
 
@@ -76,7 +77,7 @@ class WireVerbs:
     def _do_open(self, arguments: Arguments) -> dict[str, Any]:
         """Connect to a server: `wire open as=w to={s.address}`.
 
-        `handshake=0` skips the handshake, and `version=3` uses version 3 of the protocol.
+        `handshake=0` skips the handshake, and `version=` chooses an earlier protocol version.
         """
         name = arguments.text("as", "w")
         target = arguments.text("to")
@@ -90,8 +91,8 @@ class WireVerbs:
         connection = ScriptedConnection(len(self._connections) + 1, sock)
         self._connections[name] = connection
         self._context.closers.append(connection.close)
-        version = arguments.integer("version", 4)
-        self._specs[name] = the_spec() if version == 4 else load_spec(f"version{version}")
+        version = arguments.integer("version", the_spec().version)
+        self._specs[name] = spec_of(version)
         if not arguments.integer("handshake", 1):
             return {}
         secret = arguments.data("secret", SECRET)
@@ -103,7 +104,7 @@ class WireVerbs:
         greeting = self._take(connection, GREETING_BYTES)
         number = arguments.integer("connection", 1)
         hello: Fields = {
-            "version": 4,
+            "version": version,
             "client_id": arguments.integer("client_id", 0x57495245),
             "connection": number,
             "client_nonce": client_nonce(the_spec(), arguments.data("seed", bytes(16)), number),
