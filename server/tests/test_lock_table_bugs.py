@@ -19,20 +19,21 @@ from ticketing_server.table.deadlines import Deadlines
 from ticketing_server.table.python.expiry import TimedTable
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.queues import Queue
-from ticketing_server.table.python.state import TableState
+from ticketing_server.table.python.tokens import Tokens
+from ticketing_server.table.python.waiters import QueueingTable
 
 SEEDS_MAX = 50
 
 BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     (
         "a newcomer passes a held-back waiter",
-        TableState._are_free,
+        QueueingTable._are_free,
         "slot.is_free()",
         "(slot.is_free() or not slot.holder and self.is_held_back(slot.first()))",
     ),
     (
         "a held-back waiter is granted",
-        TableState._can_be_granted,
+        QueueingTable._can_be_granted,
         "link.term != self.term",
         "link.term > self.term",
     ),
@@ -44,19 +45,19 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "a held-back waiter is told that its wait is over",
-        TableState._wait_over,
+        QueueingTable._wait_over,
         "waiter.link.term != self.term",
         "waiter.link.term > self.term",
     ),
     (
         "who waits behind one that left while held back is forgotten",
-        TableState._wait_over,
+        QueueingTable._wait_over,
         "self._hand_on(waiter.keys, now)",
         "pass",
     ),
     (
         "a held-back waiter that comes back counts twice",
-        TableState._pass_over,
+        QueueingTable._pass_over,
         "self.held_back -= 1",
         "self.attached -= 1",
     ),
@@ -75,7 +76,7 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     (
         "a term leaves the limits as they were",
         TimedTable.begin_term,
-        "self.configure(term.limits, now_ns)",
+        "self._set_limits(term.limits, now_ns)",
         "pass",
     ),
     (
@@ -98,13 +99,13 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "tokens fall to the floor",
-        TableState._skip_tokens,
+        Tokens._skip_tokens,
         "if skipped > 0:",
         "if skipped:",
     ),
     (
         "tokens minted before the floor are still given",
-        TableState._skip_tokens,
+        Tokens._skip_tokens,
         "self._tokens.clear()",
         "pass",
     ),
@@ -134,13 +135,13 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "a waiter that leaves ends the look at all",
-        TableState._leave,
+        QueueingTable._leave,
         "self._next_look = waiter.after",
         "self._next_look = self.line.end",
     ),
     (
         "who is detached already is detached again",
-        TableState.is_held_back,
+        QueueingTable.is_held_back,
         "waiter.link is not None and waiter.link.term != self.term",
         "waiter.link is None or waiter.link.term != self.term",
     ),

@@ -128,8 +128,8 @@ def test_every_next_token_is_kept(last: int) -> None:
 
 def test_another_version_is_refused() -> None:
     image = dump(full_table())
-    with pytest.raises(ValueError, match=r"version must be 1 \(got 2\)"):
-        load(b"\2" + image[1:])
+    with pytest.raises(ValueError, match=r"version must be 1 to 2 \(got 3\)"):
+        load(b"\3" + image[1:])
 
 
 @settings(max_examples=600, deadline=None)

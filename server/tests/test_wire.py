@@ -1,4 +1,4 @@
-"""Tests the version 4 codec with the golden vectors and with arbitrary bytes."""
+"""Tests the codec of versions 4 and 5 with the golden vectors and with arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_spec.codec import decode, encode
 
-VECTORS = Path(__file__).parents[2] / "spec" / "vectors" / "v4-client.vec"
+VECTORS = Path(__file__).parents[2] / "spec" / "vectors"
 OPS = {
     "acquire": wire.ACQUIRE,
     "acquire_set": wire.ACQUIRE_SET,
     "release": wire.RELEASE,
     "extend": wire.EXTEND,
     "cancel": wire.CANCEL,
+    "acquire_limited": wire.ACQUIRE_LIMITED,
+    "inspect": wire.INSPECT,
 }
 U64 = st.integers(0, 2**64 - 1)
 U32 = st.integers(0, 2**32 - 1)
@@ -30,40 +32,45 @@ KEY = st.binary(min_size=1, max_size=128)
 def as_command(name: str, fields: dict[str, Any]) -> wire.Command:
     """Build the expected command from the output of the spec's decoder."""
     request_id = int(fields["request_id"]).to_bytes(8, "big")
-    if name in ("acquire", "acquire_set"):
+    if name == "inspect":
+        operand = b""
+    elif name.startswith("acquire"):
         operand = pack(">II", fields["wait_ms"], fields["lease_ms"])
     else:
         operand = pack(">Q", fields["acquire_id"] if name == "cancel" else fields["token"])
     tail: Any = tuple(fields["keys"]) if name == "acquire_set" else fields["key"]
     if name == "extend":
         tail = pack(">I", fields["lease_ms"]) + tail
+    if name == "acquire_limited":
+        tail = pack(">H", fields["limit"]) + tail
     return (OPS[name], request_id, operand, tail)
 
 
-def vectors() -> list[bytes]:
-    lines = VECTORS.read_text().splitlines()
+def vectors(protocol: int) -> list[bytes]:
+    lines = (VECTORS / f"v{protocol}-client.vec").read_text(encoding="utf-8").splitlines()
     frames = [bytes.fromhex(line[6:]) for line in lines if line.startswith("wire: ")]
     assert len(frames) > 100
     return frames
 
 
-def test_vectors_alone_and_together() -> None:
+@pytest.mark.parametrize("protocol", [4, 5])
+def test_vectors_alone_and_together(protocol: int) -> None:
     """REQ-FRAME-BYTES: the golden vectors parse correctly, both alone and concatenated."""
-    frames = [frame for frame in vectors() if frame[0] not in b"HP"]
+    frames = [frame for frame in vectors(protocol) if frame[0] not in b"HP"]
     expected = [as_command(*decode(SPEC, "client", frame)) for frame in frames]
     for frame, command in zip(frames, expected, strict=True):
-        assert wire.split(frame, []) == ([command], len(frame), None)
-        both = wire.split(frame * 3, [])
+        assert wire.split(frame, [], protocol) == ([command], len(frame), None)
+        both = wire.split(frame * 3, [], protocol)
         assert both == ([command] * 3, 3 * len(frame), None)
-    assert wire.split(b"".join(frames), []).commands == expected
+    assert wire.split(b"".join(frames), [], protocol).commands == expected
 
 
 def test_hello_vectors() -> None:
-    for frame in vectors():
+    for frame in vectors(4) + vectors(5):
         if frame[0] != c.OP_HELLO:
             continue
         _, fields = decode(SPEC, "client", frame)
-        if fields["version"] != c.PROTOCOL_VERSION:
+        if fields["version"] not in (4, 5):
             assert wire.read_hello(frame) == fields["version"]
             continue
         read = wire.read_hello(frame + b"rest")
@@ -75,6 +82,49 @@ def test_hello_vectors() -> None:
         assert (hello.client_nonce, hello.mac) == (fields["client_nonce"], fields["mac"])
         assert hello.label == fields["label"]
         assert all(wire.read_hello(frame[:at]) is None for at in range(len(frame)))
+
+
+@pytest.mark.parametrize(
+    ("label", "valid_in"),
+    [
+        (b"host;go/1", (4, 5)),
+        (b"two words", (5,)),
+        ("請求\u00a0\ufffd\U0010ffff".encode(), (5,)),
+        *((bad, ()) for bad in (b"\x1f", b"a\x7f", b"\xc2\x9f", b"\xff", b"\xc0\xaf", b"\xe8\xab")),
+        (b"\xed\xa0\x80", ()),
+    ],
+)
+@pytest.mark.parametrize("protocol", [4, 5])
+def test_the_version_decides_on_a_label(
+    label: bytes, valid_in: tuple[int, ...], protocol: int
+) -> None:
+    """REQ-HELLO-LABEL, REQ-HELLO-UNICODE"""
+    hello = pack(">BHB60x", c.OP_HELLO, 61 + len(label), protocol) + label
+    if protocol in valid_in:
+        read = wire.read_hello(hello)
+        assert isinstance(read, tuple)
+        assert read[0].label == label
+    else:
+        with pytest.raises(wire.BadFrame, match="label must be"):
+            wire.read_hello(hello)
+
+
+@pytest.mark.parametrize("limit", [0, 1])
+def test_a_limit_below_2_is_a_bad_frame(limit: int) -> None:
+    """REQ-SHARE-LIMIT"""
+    frame = pack(">BHQIIH1s", wire.ACQUIRE_LIMITED, 19, 77, 0, 1, limit, b"k")
+    _, used, bad = wire.split(frame, [], 5)
+    assert bad is not None
+    assert (used, bad.request_id) == (0, pack(">Q", 77))
+    assert bad.text == f"limit must be 2 to 65535 (got {limit})"
+
+
+@pytest.mark.parametrize("op", sorted(wire.SHARING_OPS))
+def test_version_4_knows_no_new_op(op: int) -> None:
+    """REQ-HELLO-OLDER: the text is frozen too."""
+    bad = wire.split(bytes((op,)), [], 4).bad
+    assert bad is not None
+    assert bad.text == f"op must be one of H A S R X C P (got 0x{op:02X})"
 
 
 def test_pings_are_answered_at_once() -> None:
@@ -126,22 +176,24 @@ def test_length_is_checked_before_the_body_is_there() -> None:
         if op == c.OP_HELLO:
             continue
         for length in (0, low - 1, high + 1, 0xFFFF):
-            bad = wire.split(bytes((op,)) + pack(">H", length), []).bad
+            bad = wire.split(bytes((op,)) + pack(">H", length), [], 5).bad
             assert bad is not None
             assert f"must be {low} to {high} (got {length})" in bad.text
         for length in (low, high):
-            assert wire.split(bytes((op,)) + pack(">H", length), []) == ([], 0, None)
+            assert wire.split(bytes((op,)) + pack(">H", length), [], 5) == ([], 0, None)
 
 
 @st.composite
 def requests(draw: st.DrawFn) -> tuple[str, dict[str, Any]]:
     name = draw(st.sampled_from(sorted(OPS)))
     fields: dict[str, Any] = {"request_id": draw(U64)}
-    if name in ("acquire", "acquire_set"):
+    if name == "acquire_limited":
+        fields["limit"] = draw(st.integers(2, 0xFFFF))
+    if name.startswith("acquire"):
         fields |= {"wait_ms": draw(U32), "lease_ms": draw(st.integers(1, 2**32 - 2))}
     elif name == "cancel":
         fields["acquire_id"] = draw(U64)
-    else:
+    elif name != "inspect":
         fields["token"] = draw(U64)
     if name == "extend":
         fields["lease_ms"] = draw(st.integers(1, 2**32 - 2))
@@ -158,8 +210,8 @@ def test_any_requests_at_any_split(batch: list[tuple[str, dict[str, Any]]], data
     frames = b"".join(encode(SPEC, "client", name, fields) for name, fields in batch)
     expected = [as_command(name, fields) for name, fields in batch]
     at = data.draw(st.integers(0, len(frames)))
-    first, used, bad = wire.split(frames[:at], [])
-    rest, used_of_rest, bad_of_rest = wire.split(frames[used:], [])
+    first, used, bad = wire.split(frames[:at], [], 5)
+    rest, used_of_rest, bad_of_rest = wire.split(frames[used:], [], 5)
     assert first + rest == expected
     assert (used + used_of_rest, bad, bad_of_rest) == (len(frames), None, None)
 

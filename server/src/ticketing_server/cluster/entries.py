@@ -11,6 +11,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import NamedTuple
 
+from ticketing_server.protocol.limits import TABLE_VERSION as TABLE_VERSION
 from ticketing_server.protocol.limits import Limits, Term
 
 REQUESTS_MAX = 4096
@@ -25,8 +26,6 @@ TICK = b""
 
 _NOOP = Struct(">B7Q")
 _U32_MAX, _U64_MAX = (1 << 32) - 1, (1 << 64) - 1
-TABLE_VERSION = 1
-"""The latest version of the lock table's rules that this code supports."""
 TABLE_VERSIONS = (1, TABLE_VERSION)
 """The lowest and highest supported versions. Nodes exchange them in the handshake."""
 
@@ -70,4 +69,4 @@ def decode_noop(payload: bytes, number: int) -> Noop:
         max_lease_ms=lease_ms,
         reattach_grace_ms=reattach_ms,
     )
-    return Noop(Term(number, limits, grace_ms, floor), version)
+    return Noop(Term(number, limits, grace_ms, floor, version), version)

@@ -167,7 +167,7 @@ class ConnectionEngine(ABC):
 
     def force_release(self, key: bytes, token: int) -> bool:
         """See `Engine.force_release`."""
-        is_held = self.table.tokens([key]).get(key) == token
+        is_held = self.table.ticket(key, token) is not None
         return is_held and self._force_release(token.to_bytes(8, "big"), key)
 
     def keep_alive(self, connection: int, now_ns: int) -> bool:

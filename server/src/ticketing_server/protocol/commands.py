@@ -1,4 +1,4 @@
-"""Lock table commands that have no corresponding frame in protocol version 4."""
+"""Lock table commands that have no corresponding frame in protocol versions 4 and 5."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ CONNECT = 1
 DISCONNECT = 2
 RELEASE_KEYS = 3
 FORCE_RELEASE = 4
+FORBIDDEN = 5
 
 CONNECT_COMMAND: Command = (CONNECT, b"", b"", b"")
 DISCONNECT_COMMAND: Command = (DISCONNECT, b"", b"", b"")

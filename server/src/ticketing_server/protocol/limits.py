@@ -10,6 +10,11 @@ from dataclasses import dataclass
 
 from ticketing_server.protocol import constants_gen as constants
 
+TABLE_VERSION = 2
+"""The latest version of the lock table's rules that this code supports."""
+SHARING_VERSION = 2
+"""The table version that adds limits, inspect requests, labels and key prefixes."""
+
 
 @dataclass(frozen=True, slots=True)
 class Limits:
@@ -88,6 +93,8 @@ class Term:
     Values of `TOKEN_FLOOR_END` or above are ignored, because only a faulty clock could produce
     them.
     """
+    table_version: int = 1
+    """The version of the lock table's rules. A table ignores a version below its own."""
 
 
 TOKEN_FLOOR_END = 1 << 63

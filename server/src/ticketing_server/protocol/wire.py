@@ -1,10 +1,10 @@
-"""Decodes version 4 frames into commands, and encodes replies.
+"""Decodes version 4 and 5 frames into commands, and encodes replies.
 
 A request becomes a **command**: a flat tuple `(op, request_id, operand, tail)`, exactly as a
 precompiled Struct unpacks it. Ids and tokens remain 8-byte strings, because most are simply copied
 into a reply. They are big-endian, so they sort in numeric order. `operand` holds the 8 bytes after
 the request id: the wait and lease for an acquire, the token for a release or extend, and the
-acquire request's id for a cancel.
+acquire request's id for a cancel. An inspect request has no operand.
 
 Single-key acquire, release and cancel requests share a layout and are shorter than 256 bytes. The
 low byte of the length therefore selects the Struct, and the parser only has to check that the high
@@ -14,6 +14,7 @@ require an allocation for each command.
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Callable, Iterator
 from struct import Struct
@@ -25,7 +26,8 @@ Command = tuple[int, bytes, bytes, Any]
 """A parsed request: (op, request id, operand, tail).
 
 `operand` is the 8 bytes after the request id. `tail` is usually a key. In a multi-key request it is
-a tuple of keys, and in an extend request it is the lease followed by the key.
+a tuple of keys. In an extend request the lease comes before the key, and in an acquire_limited
+request the limit does.
 """
 
 ACQUIRE = c.OP_ACQUIRE
@@ -33,21 +35,28 @@ ACQUIRE_SET = c.OP_ACQUIRE_SET
 RELEASE = c.OP_RELEASE
 EXTEND = c.OP_EXTEND
 CANCEL = c.OP_CANCEL
+ACQUIRE_LIMITED = c.OP_ACQUIRE_LIMITED
+INSPECT = c.OP_INSPECT
+SHARING_OPS = frozenset((ACQUIRE_LIMITED, INSPECT))
+"""The requests that need `SHARING_PROTOCOL`, and a table of `limits.SHARING_VERSION`."""
+SHARING_PROTOCOL = 5
 
 HEADER_BYTES = 3
 _ID_AND_OPERAND_BYTES = 16
-_EXTEND_LEASE_BYTES = 4
+LEASE_BYTES = 4
+LIMIT_BYTES = 2
 ONE_KEY_MIN = _ID_AND_OPERAND_BYTES + c.KEY_BYTES_MIN
 ONE_KEY_MAX = _ID_AND_OPERAND_BYTES + c.KEY_BYTES_MAX
-EXTEND_MIN = ONE_KEY_MIN + _EXTEND_LEASE_BYTES
-EXTEND_MAX = ONE_KEY_MAX + _EXTEND_LEASE_BYTES
+EXTEND_MIN = ONE_KEY_MIN + LEASE_BYTES
+EXTEND_MAX = ONE_KEY_MAX + LEASE_BYTES
 SET_MIN = _ID_AND_OPERAND_BYTES + 1 + c.SET_KEYS_MIN * (1 + c.KEY_BYTES_MIN)
 SET_MAX = _ID_AND_OPERAND_BYTES + 1 + c.SET_KEYS_MAX * (1 + c.KEY_BYTES_MAX)
 HELLO_FIXED = 61
 HELLO_MIN = HELLO_FIXED + c.LABEL_BYTES_MIN
 HELLO_MAX = HELLO_FIXED + c.LABEL_BYTES_MAX
 
-BOUNDS = {
+_Bounds = dict[int, tuple[str, int, int]]
+_BOUNDS_OF_4: _Bounds = {
     c.OP_HELLO: ("hello", HELLO_MIN, HELLO_MAX),
     c.OP_ACQUIRE: ("acquire", ONE_KEY_MIN, ONE_KEY_MAX),
     c.OP_ACQUIRE_SET: ("acquire_set", SET_MIN, SET_MAX),
@@ -56,7 +65,14 @@ BOUNDS = {
     c.OP_CANCEL: ("cancel", ONE_KEY_MIN, ONE_KEY_MAX),
     c.OP_PING: ("ping", 8, 8),
 }
+BOUNDS = _BOUNDS_OF_4 | {
+    ACQUIRE_LIMITED: ("acquire_limited", ONE_KEY_MIN + LIMIT_BYTES, ONE_KEY_MAX + LIMIT_BYTES),
+    INSPECT: ("inspect", 8 + c.KEY_BYTES_MIN, 8 + c.KEY_BYTES_MAX),
+}
 """Maps each opcode to its name and its minimum and maximum body length."""
+_LIMIT_MIN = c.HOLDER_LIMIT_MIN.to_bytes(LIMIT_BYTES, "big")
+_NOT_IN_LABEL = re.compile(r"[\x00-\x1f\x7f-\x9f\udc80-\udcff]")
+"""Matches control characters, and what `surrogateescape` makes of invalid UTF-8."""
 
 NO_REQUEST = bytes(8)
 
@@ -176,8 +192,12 @@ def _is_uniform(data: bytes, span: int, size: int) -> bool:
     )
 
 
-def split(data: bytes, pongs: list[bytes]) -> Split:
-    """Read every complete frame in a buffer. Replies to pings are appended to `pongs`."""
+def split(data: bytes, pongs: list[bytes], protocol: int = c.PROTOCOL_VERSION_MIN) -> Split:
+    """Read every complete frame in a buffer. Replies to pings are appended to `pongs`.
+
+    `protocol` is the version in the connection's hello.
+    """
+    known = BOUNDS if protocol >= SHARING_PROTOCOL else _BOUNDS_OF_4
     size = len(data)
     commands: list[Command] = []
     append = commands.append
@@ -198,10 +218,10 @@ def split(data: bytes, pongs: list[bytes]) -> Split:
                 # The buffer ends in the middle of a frame or its header.
                 pass
             if at + HEADER_BYTES > size:
-                if at < size and data[at] not in BOUNDS:
-                    raise _unknown_op(data[at])
+                if at < size and data[at] not in known:
+                    raise _unknown_op(data[at], known)
                 break
-            op, end = _check_header(data, at)
+            op, end = _check_header(data, at, known)
             if end > size:
                 break
             if op == c.OP_PING:
@@ -214,36 +234,43 @@ def split(data: bytes, pongs: list[bytes]) -> Split:
     return Split(commands, at, None)
 
 
-def _unknown_op(op: int) -> BadFrame:
-    return BadFrame(f"op must be one of H A S R X C P (got 0x{op:02X})")
+def _request_ops(known: _Bounds) -> str:
+    return " ".join(chr(op) for op in known if op != c.OP_HELLO)
 
 
-def _check_header(data: bytes, at: int) -> tuple[int, int]:
+def _unknown_op(op: int, known: _Bounds) -> BadFrame:
+    return BadFrame(f"op must be one of H {_request_ops(known)} (got 0x{op:02X})")
+
+
+def _check_header(data: bytes, at: int, known: _Bounds) -> tuple[int, int]:
     """Return a frame's opcode and end offset. Raise BadFrame if the header is invalid."""
     op = data[at]
     length = data[at + 1] << 8 | data[at + 2]
-    bounds = BOUNDS.get(op)
+    bounds = known.get(op)
     if bounds is None:
-        raise _unknown_op(op)
+        raise _unknown_op(op, known)
     name, low, high = bounds
     if op == c.OP_HELLO:
-        raise BadFrame("op must be one of A S R X C P after the welcome (got a second H)")
+        ops = _request_ops(known)
+        raise BadFrame(f"op must be one of {ops} after the welcome (got a second H)")
     if not low <= length <= high:
         raise BadFrame(f"length of {name} must be {low} to {high} (got {length})")
     return op, at + HEADER_BYTES + length
 
 
 def _read_long(op: int, body: bytes) -> Command:
-    """Parse an extend request or a multi-key acquire request.
-
-    These requests can't be parsed with the precompiled Structs.
-    """
+    """Parse a request that the precompiled Structs don't cover."""
     request_id, operand, tail = body[:8], body[8:16], body[16:]
     if op == c.OP_ACQUIRE_SET:
         try:
             return (ACQUIRE_SET, request_id, operand, read_keys(tail))
         except BadFrame as bad:
             raise BadFrame(bad.text, request_id) from None
+    if op == INSPECT:
+        return (op, request_id, b"", body[8:])
+    if op == ACQUIRE_LIMITED and tail < _LIMIT_MIN:
+        text = f"limit must be {c.HOLDER_LIMIT_MIN} to {c.HOLDER_LIMIT_SHARED} (got {tail[1]})"
+        raise BadFrame(text, request_id)
     return (op, request_id, operand, tail)
 
 
@@ -295,19 +322,26 @@ def read_hello(data: bytes) -> tuple[Hello, int] | int | None:
         raise BadFrame(f"length of hello must be {HELLO_MIN} to {HELLO_MAX}")
     if len(data) == HEADER_BYTES:
         return None
-    if data[3] != c.PROTOCOL_VERSION:
+    if not c.PROTOCOL_VERSION_MIN <= data[3] <= c.PROTOCOL_VERSION:
         return data[3]
     end = HEADER_BYTES + length
     if len(data) < end:
         return None
     body = data[HEADER_BYTES:end]
     label = body[HELLO_FIXED:]
-    if not all(0x21 <= byte <= 0x7E for byte in label):
-        raise BadFrame("label must be printable ASCII without spaces")
+    _check_label(label, body[0])
     hello = Hello(
         body[0], body[1:9], int.from_bytes(body[9:13], "big"), body[13:29], body[29:61], label
     )
     return hello, end
+
+
+def _check_label(label: bytes, protocol: int) -> None:
+    if protocol < SHARING_PROTOCOL:
+        if not all(0x21 <= byte <= 0x7E for byte in label):
+            raise BadFrame("label must be printable ASCII without spaces")
+    elif _NOT_IN_LABEL.search(label.decode("utf-8", "surrogateescape")):
+        raise BadFrame("label must be UTF-8 without control characters")
 
 
 def welcome(fields: bytes, proof: bytes, leader: bytes) -> bytes:
@@ -327,6 +361,11 @@ def error(code: int, text: str, request_id: bytes = NO_REQUEST) -> bytes:
     """Return an error frame. If the text is too long, it is truncated."""
     tail = text.encode("ascii", "replace")[: c.ERROR_TEXT_BYTES_MAX]
     return _head(c.REPLY_ERROR, 9 + len(tail)) + request_id + bytes((code,)) + tail
+
+
+def holders(request_id: bytes, fields: bytes) -> bytes:
+    """Return a `holders` frame. `fields` is everything after the request id."""
+    return _head(c.REPLY_HOLDERS, 8 + len(fields)) + request_id + fields
 
 
 def leader(address: bytes) -> bytes:

@@ -20,11 +20,12 @@ from ticketing_server.protocol.commands import (
     decode_commands,
     encode_commands,
 )
+from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table.link import Link
 
 FRAMES = 0
-"""The `TurnRun` kind for version 4 requests.
+"""The `TurnRun` kind for version 4 and 5 requests.
 
 The body contains the frames exactly as they were received, including any pings.
 """
@@ -32,7 +33,8 @@ CONNECT = 1
 """The `TurnRun` kind for a new connection.
 
 The body contains the client id and a flag. If the flag is set, the client's waiters are removed
-from their queues when the client disconnects.
+from their queues when the client disconnects. From `SHARING_VERSION` on, the label and the prefix
+may follow, each after a byte with its length.
 """
 DETACH = 2
 """The `TurnRun` kind for a closed connection. The body is empty."""
@@ -83,9 +85,34 @@ def encode(runs: Iterable[TurnRun]) -> bytes:
     return b"".join([pack(link.number, kind, len(body)) + body for link, kind, body, _, _ in runs])
 
 
-def connect(link: Link) -> TurnRun:
-    """Return a `TurnRun` that records a new connection."""
-    return TurnRun(link, CONNECT, _CONNECT.pack(link.client, link.leaves), [CONNECT_COMMAND])
+def connect(link: Link, table_version: int = TABLE_VERSION) -> TurnRun:
+    """Return a `TurnRun` that records a new connection in a term of this table version.
+
+    Raise ValueError if the link has a prefix that such a table would ignore.
+    """
+    body = _CONNECT.pack(link.client, link.leaves)
+    if table_version < SHARING_VERSION:
+        if link.prefix:
+            raise ValueError(f"a prefix needs table version {SHARING_VERSION}")
+    elif link.label or link.prefix:
+        body += label_and_prefix(link)
+    return TurnRun(link, CONNECT, body, [CONNECT_COMMAND])
+
+
+def label_and_prefix(link: Link) -> bytes:
+    """Encode a link's label and prefix, for a run or an image."""
+    return b"%c%b%c%b" % (len(link.label), link.label, len(link.prefix), link.prefix)
+
+
+def _read_connect(body: bytes, term: int, number: int, table_version: int) -> Link:
+    client, leaves = _CONNECT.unpack_from(body)
+    link = Link(term, number, client, leaves=leaves)
+    if more := body[_CONNECT.size :]:
+        link.label, link.prefix = more[1 : 1 + more[0]], more[2 + more[0] :]
+        fits = len(link.label) <= c.LABEL_BYTES_MAX and len(link.prefix) <= c.KEY_BYTES_MAX
+        if table_version < SHARING_VERSION or not fits or more != label_and_prefix(link):
+            raise ValueError(f"the label and prefix of connection {number} can't be read")
+    return link
 
 
 def detach(link: Link) -> TurnRun:
@@ -100,7 +127,7 @@ def force_release(token: bytes, key: bytes) -> TurnRun:
 
 
 def frames(link: Link, received: bytes, commands: list[Command]) -> TurnRun:
-    """Wrap complete version 4 frames in a `TurnRun`."""
+    """Wrap complete version 4 or 5 frames in a `TurnRun`."""
     return TurnRun(link, FRAMES, received, commands, len(commands))
 
 
@@ -126,7 +153,9 @@ def cut(run: TurnRun, requests: int) -> tuple[TurnRun, TurnRun]:
     )
 
 
-def decode(payload: bytes, term: int, known: dict[int, Link]) -> list[Run]:
+def decode(
+    payload: bytes, term: int, known: dict[int, Link], table_version: int = TABLE_VERSION
+) -> list[Run]:
     """Decode a BATCH payload, raising `ValueError` if it is invalid.
 
     `known` maps connection numbers to the connections that were open after the previous entry.
@@ -150,27 +179,29 @@ def decode(payload: bytes, term: int, known: dict[int, Link]) -> list[Run]:
             if kind == CONNECT:
                 if number in begun or number in known:
                     raise ValueError(f"connection {number} begins twice")
-                client, leaves = _CONNECT.unpack(body)
-                begun[number] = Link(term, number, client, leaves=leaves)
+                begun[number] = _read_connect(body, term, number, table_version)
             elif kind == DETACH:
                 ended.add(number)
             link = begun.get(number) or known.get(number)
             if kind == FORCED:
                 link = Link(term, number, OPERATOR)
             if link is not None:
-                runs.append((link, commands_in(kind, body)))
+                runs.append((link, commands_in(kind, body, table_version)))
     except (error, IndexError) as problem:
         raise ValueError(f"a run can't be read: {problem}") from None
     return runs
 
 
-def commands_in(kind: int, body: bytes) -> list[Command]:
+def commands_in(kind: int, body: bytes, table_version: int = TABLE_VERSION) -> list[Command]:
     """Decode the commands in the body of a `TurnRun`."""
     if kind == FRAMES:
         uniform = wire.split_uniform(body)
         if uniform is not None:
             return uniform
-        commands, used, bad = wire.split(body, [])
+        protocol = c.PROTOCOL_VERSION_MIN
+        if table_version >= SHARING_VERSION:
+            protocol = wire.SHARING_PROTOCOL
+        commands, used, bad = wire.split(body, [], protocol)
         if bad is not None or used != len(body):
             raise ValueError(f"the frames of a run are unreadable from byte {used}")
         return commands

@@ -9,8 +9,8 @@ from typing import Any, ClassVar, Self
 
 from ticketing_server.protocol.commands import encode_commands
 from ticketing_server.protocol.limits import Limits, Term
-from ticketing_server.protocol.wire import Command
-from ticketing_server.table.batches import FRAMES, TurnRun, new_run
+from ticketing_server.protocol.wire import SHARING_PROTOCOL, Command
+from ticketing_server.table.batches import FRAMES, TurnRun, connect, new_run
 from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.interface import (
     KeyRecord,
@@ -22,7 +22,7 @@ from ticketing_server.table.interface import (
 from ticketing_server.table.link import Link
 from ticketing_server.table.reports import Event, Histogram, TableCounts
 
-INTERFACE = 4
+INTERFACE = 5
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
@@ -54,6 +54,11 @@ def _numbers(limits: Limits) -> tuple[int, ...]:
     )  # fmt: skip
 
 
+def _u64(cursor: int) -> int:
+    """Clamp a cursor, which may come from a URL, to the range that the package accepts."""
+    return min(max(cursor, 0), _U64_MAX)
+
+
 class CompiledInbox:
     """The compiled implementation of `interface.Inbox`. It never defers a request."""
 
@@ -68,7 +73,7 @@ class CompiledInbox:
 
     def connect(self, link: Link) -> None:
         """See `Inbox.connect`."""
-        self._inbox.connect(link.number, link.client, link.leaves)
+        self._inbox.connect(link.number, connect(link).body, link.protocol >= SHARING_PROTOCOL)
 
     def add(self, number: int, commands: list[Command]) -> None:
         """See `Inbox.add`."""
@@ -83,7 +88,6 @@ class CompiledTable:
     def __init__(self, first_token: int) -> None:
         """Raise ImportError if the package is missing or incompatible."""
         self._library = library()
-        self._count_requests = self._library.count_requests
         self._core = self._library.Table(first_token, _numbers(Limits()))
 
     def configure(self, limits: Limits, now_ns: int) -> None:
@@ -91,8 +95,9 @@ class CompiledTable:
 
     def begin_term(self, term: Term, now_ns: int) -> None:
         self._core.begin_term(
-            term.number, _numbers(term.limits), term.failover_grace_ms, term.token_floor, now_ns
-        )
+            term.number, _numbers(term.limits), term.failover_grace_ms, term.token_floor,
+            term.table_version, now_ns,
+        )  # fmt: skip
 
     def hold_grants_until(self, until_ns: int) -> None:
         self._core.hold_grants_until(until_ns)
@@ -101,7 +106,7 @@ class CompiledTable:
         return CompiledInbox(self._library.Inbox(), self._core)
 
     def read_run(self, link: Link, data: bytes) -> TurnRun | None:
-        counted = self._count_requests(data)
+        counted = self._core.count_requests(data, link.protocol >= SHARING_PROTOCOL)
         if counted is None:
             return None
         requests, used = counted
@@ -157,7 +162,11 @@ class CompiledTable:
     def copy_cost(self) -> int:
         sizes: dict[str, int] = self._library.sizes(self._core)
         waiters = sizes["attached"] + sizes["held_back"] + sizes["detached"]
-        return sizes["used_keys"] // 5 + waiters + sizes["connections"]
+        return (sizes["used_keys"] + sizes["shared_tickets"]) // 5 + waiters + sizes["connections"]
+
+    @property
+    def version(self) -> int:
+        return int(self._core.version)
 
     @property
     def limits(self) -> Limits:
@@ -193,18 +202,33 @@ class CompiledTable:
             longest_queue=counts["longest_queue"],
             wait={name: Histogram(bounds, *of) for name, of in counts["waits"].items()},
             hold=Histogram(bounds, *counts["hold"]),
+            shared_tickets=sizes["shared_tickets"],
+            shared_keys=sizes["shared_keys"],
+            forbidden=counts["forbidden"],
         )
 
     def key(self, key: bytes) -> KeyRecord | None:
         slot = self._library.slot_of(self._core, key)
         if slot is None:
             return None
-        ticket, attached, detached = slot
-        return KeyRecord(ticket and self._ticket_record(ticket), attached, detached)
+        attached, detached, holders, limit = slot
+        oldest = self.holders(key, 0, 1)
+        return KeyRecord(oldest[0] if oldest else None, attached, detached, holders, limit)
+
+    def ticket(self, key: bytes, token: int) -> TicketRecord | None:
+        found = self.holders(key, token - 1, 1)
+        return found[0] if found and found[0].token == token else None
+
+    def holders(self, key: bytes, after: int, limit: int) -> list[TicketRecord]:
+        rows = self._library.holders(self._core, key, _u64(after), limit)
+        return list(map(TicketRecord._make, rows))
+
+    def shared(self, keys: list[bytes]) -> list[bytes]:
+        oldest_of = partial(self._library.oldest_of, self._core)
+        return [key for key in keys if (oldest := oldest_of(key)) and oldest[2] > 1]
 
     def queue(self, key: bytes, after: int, limit: int) -> list[WaiterRecord]:
-        # `after` may come from a URL, and the package accepts only 64-bit values.
-        rows = self._library.queue(self._core, key, min(max(after, 0), _U64_MAX), limit)
+        rows = self._library.queue(self._core, key, _u64(after), limit)
         return [self._waiter_record(row) for row in rows]
 
     def scan_waiters(
@@ -236,30 +260,24 @@ class CompiledTable:
     def tokens(
         self, keys: list[bytes], clients: Container[bytes] | None = None
     ) -> dict[bytes, int]:
-        ticket_of = partial(self._library.ticket_of, self._core)
+        oldest_of = partial(self._library.oldest_of, self._core)
         return {
-            key: int.from_bytes(ticket[0], "big")
+            key: oldest[0]
             for key in keys
-            if (ticket := ticket_of(key)) and (clients is None or ticket[-1] in clients)
+            if (oldest := oldest_of(key)) and (clients is None or oldest[1] in clients)
         }
 
     def count_waiters(self, keys: list[bytes]) -> dict[bytes, int]:
         slot_of = partial(self._library.slot_of, self._core)
-        return {key: slot[1] + slot[2] for key in keys if (slot := slot_of(key))}
-
-    def _ticket_record(self, row: tuple[Any, ...]) -> TicketRecord:
-        token, owner, _, keys, (_, deadline_ns, began_ns), client = row
-        keys = keys if isinstance(keys, tuple) else (keys,)
-        ends_ns = max(deadline_ns, self._core.floor_ns)
-        return TicketRecord(int.from_bytes(token, "big"), keys, owner, client, began_ns, ends_ns)
+        return {key: slot[0] + slot[1] for key in keys if (slot := slot_of(key))}
 
     def _waiter_record(self, row: tuple[Any, ...]) -> WaiterRecord:
-        _, joined, client, _, keys, link, (arrived_ns, ends_ns, _, _) = row
+        _, joined, client, keys, link, arrived_ns, ends_ns, limit = row
         if link is None:
-            return WaiterRecord(joined, keys, client, "detached", None, arrived_ns, ends_ns)
-        term, number, _ = link
+            return WaiterRecord(joined, keys, client, "detached", None, arrived_ns, ends_ns, limit)
+        term, number = link
         state: WaiterState = "attached" if term == self._core.term else "held_back"
-        return WaiterRecord(joined, keys, client, state, number, arrived_ns, ends_ns)
+        return WaiterRecord(joined, keys, client, state, number, arrived_ns, ends_ns, limit)
 
 
 def _event(name: str, what: Any, *rest: int) -> Event:

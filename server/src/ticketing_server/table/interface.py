@@ -34,7 +34,7 @@ left for the next batch.
 """
 
 Replies = list[tuple[int, bytes]]
-"""Version 4 frames to send, as (connection number, data) pairs."""
+"""Version 4 or 5 frames to send, as (connection number, data) pairs."""
 WaiterState = Literal["attached", "held_back", "detached"]
 
 
@@ -49,6 +49,10 @@ class TicketRecord(NamedTuple):
     """The id of the client to notify if the ticket is lost, for example through expiry."""
     began_ns: int
     ends_ns: int
+    limit: int
+    """How many holders the ticket tolerates: 1 if exclusive, `HOLDER_LIMIT_SHARED` for a reader."""
+    label: bytes
+    """The label of the current connection of `client`, or empty if the table knows none."""
 
 
 class WaiterRecord(NamedTuple):
@@ -62,15 +66,20 @@ class WaiterRecord(NamedTuple):
     arrived_ns: int
     ends_ns: int | None
     """When the wait times out, or None if there is no timeout."""
+    limit: int
 
 
 class KeyRecord(NamedTuple):
     """A key that is held or has waiters."""
 
     ticket: TicketRecord | None
+    """The key's oldest ticket. `Table.holders` lists all of them."""
     attached: int
     """The number of attached waiters, including those that are held back."""
     detached: int
+    holders: int
+    limit: int | None
+    """The smallest limit among the holders, or None if there are none."""
 
 
 class Inbox(Protocol):
@@ -83,7 +92,7 @@ class Inbox(Protocol):
         """Add a connection."""
 
     def feed(self, number: int, data: bytes, /) -> tuple[bytes, bytes] | None:
-        """Add version 4 frames. An incomplete frame is buffered until the rest arrives.
+        """Add frames of the link's protocol version. An incomplete frame is buffered.
 
         Return None, unless the data contains a ping or an invalid frame. In that case, return the
         replies to the pings, and the data from the first invalid frame onwards.
@@ -118,10 +127,16 @@ class Table(Protocol):
     # Input
 
     def configure(self, limits: Limits, now_ns: int) -> None:
-        """Set the limits and grace periods. The first call also starts the restart grace period."""
+        """Set the limits and grace periods of a table in memory mode.
+
+        The first call starts the restart grace period, and raises `version` to the latest.
+        """
 
     def begin_term(self, term: Term, now_ns: int) -> None:
-        """Begin a new term, dropping all connections but giving clients time to reconnect."""
+        """Begin a new term, dropping all connections but giving clients time to reconnect.
+
+        Raise ValueError if the term's number is too low, or its table version is unknown.
+        """
 
     def hold_grants_until(self, until_ns: int) -> None:
         """Grant nothing until `until_ns`, so that leases from before a restore can expire."""
@@ -133,6 +148,7 @@ class Table(Protocol):
         """Return the complete requests at the start of `data`, in a form that suits this table.
 
         This is a shortcut for the usual input. If the result is None, the session must parse it.
+        That is always the case for a request that the table's `version` doesn't support.
         """
 
     def afford(self, run: TurnRun, room: int) -> tuple[int, int]:
@@ -184,6 +200,10 @@ class Table(Protocol):
     # Queries
 
     @property
+    def version(self) -> int:
+        """The version of the rules and of the image. It begins at 1, and never falls."""
+
+    @property
     def limits(self) -> Limits:
         """The current limits and grace periods."""
 
@@ -204,6 +224,15 @@ class Table(Protocol):
 
     def key(self, key: bytes) -> KeyRecord | None:
         """Return the record for a key, or None if the key is free and has no waiters."""
+
+    def ticket(self, key: bytes, token: int) -> TicketRecord | None:
+        """Return the ticket with this token if it holds the key, otherwise None."""
+
+    def holders(self, key: bytes, after: int, limit: int) -> list[TicketRecord]:
+        """Return a key's first `limit` tickets with a token above `after`, in token order."""
+
+    def shared(self, keys: list[bytes]) -> list[bytes]:
+        """Return those of `keys` whose holders have limits above 1. They may have several."""
 
     def queue(self, key: bytes, after: int, limit: int) -> list[WaiterRecord]:
         """Return a key's first `limit` attached waiters with a sequence number above `after`."""
@@ -227,7 +256,10 @@ class Table(Protocol):
     def tokens(
         self, keys: list[bytes], clients: Container[bytes] | None = None
     ) -> dict[bytes, int]:
-        """Return the token for each of `keys` that is held, by one of `clients` if given."""
+        """Return the oldest token for each of `keys` that is held.
+
+        If `clients` is given, leave out the keys whose oldest ticket belongs to another client.
+        """
 
     def count_waiters(self, keys: list[bytes]) -> dict[bytes, int]:
         """Return the number of waiters for each of `keys` that is held or has waiters."""

@@ -4,25 +4,33 @@ from __future__ import annotations
 
 from typing import Any
 
+from ticketing_server.protocol.constants_gen import PROTOCOL_VERSION_MIN
+
 
 class Link:
-    """A connection's term, number and client.
+    """A connection's term and number, and what its handshake established.
 
-    Only the Python table uses the other attributes. It appends replies to `out`.
+    Only the Python table uses `out` and the attributes after it. It appends replies to `out`.
     """
 
     __slots__ = (
         "broken",
         "client",
         "dirty",
+        "label",
         "leaves",
         "number",
         "out",
+        "prefix",
+        "protocol",
         "term",
         "waiters",
     )
 
-    def __init__(self, term: int, number: int, client: bytes, *, leaves: bool = False) -> None:
+    def __init__(
+        self, term: int, number: int, client: bytes, *, leaves: bool = False,
+        protocol: int = PROTOCOL_VERSION_MIN, label: bytes = b"", prefix: bytes = b"",
+    ) -> None:  # fmt: skip
         self.term = term
         self.number = number
         self.client = client
@@ -32,6 +40,12 @@ class Link:
 
         True for protocol version 3.
         """
+        self.protocol = protocol
+        """The protocol version, which decides how frames are parsed. It isn't in the log."""
+        self.label = label
+        """The label that inspect requests show for the client's tickets."""
+        self.prefix = prefix
+        """The bytes that every key of this connection's requests must begin with."""
         self.out: list[bytes] = []
         self.dirty = False
         self.broken = False

@@ -62,3 +62,9 @@ class TableCounts(NamedTuple):
     longest_queue: int
     wait: dict[str, Histogram]
     hold: Histogram
+    shared_tickets: int
+    """The number of tickets with a limit above 1. Each of them counts as one in `held_keys`."""
+    shared_keys: int
+    """The number of keys that these tickets hold."""
+    forbidden: int
+    """The number of requests that were refused because of their connection's prefix."""

@@ -9,6 +9,10 @@ Commands never see an expired ticket, even during a backlog. Before a command ru
 removes any expired tickets that hold its keys. In addition, the table checks the waiters for
 deadlines that affect them, and processes those first. Connections with few waiters are checked
 separately, so that they don't have to wait while the table checks a connection with many waiters.
+
+A shared key is the exception, because it may have too many holders to check. The table checks only
+its oldest ticket and the one that a command refers to. Other expired tickets count as holders until
+the backlog reaches them.
 """
 
 from __future__ import annotations
@@ -17,12 +21,12 @@ from operator import attrgetter
 from typing import Any
 
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.limits import TOKEN_FLOOR_END, Limits, Term
+from ticketing_server.protocol.limits import TABLE_VERSION, TOKEN_FLOOR_END, Limits, Term
 from ticketing_server.table.deadlines import MS, NEVER, Deadlines
 from ticketing_server.table.interface import WORK_PER_TURN
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.queues import ENDED, Waiter
-from ticketing_server.table.python.state import TableState
+from ticketing_server.table.python.waiters import QueueingTable
 
 WORK_PER_END = 4
 """The base cost of handling one expired deadline. Each key involved adds to the cost."""
@@ -35,7 +39,7 @@ _RESTART_GRACE = object()
 _FAILOVER_GRACE = object()
 
 
-class TimedTable(TableState):
+class TimedTable(QueueingTable):
     """A lock table that handles deadlines and leadership terms."""
 
     def __init__(self, first_token: int) -> None:
@@ -58,7 +62,11 @@ class TimedTable(TableState):
         """Whether all waiters must be rescanned because of changes during the current scan."""
 
     def configure(self, limits: Limits, now_ns: int) -> None:
-        """Set the limits and grace periods. The first call also starts the restart grace period."""
+        """See `Table.configure`."""
+        self.version = TABLE_VERSION
+        self._set_limits(limits, now_ns)
+
+    def _set_limits(self, limits: Limits, now_ns: int) -> None:
         if not self._configured:
             self._configured = True
             if limits.restart_grace_ms:
@@ -94,8 +102,13 @@ class TimedTable(TableState):
         """
         if term.number <= self.term:
             raise ValueError(f"term {term.number} after term {self.term}")
+        if term.table_version > TABLE_VERSION:
+            raise ValueError(
+                f"the table version must be at most {TABLE_VERSION} (got {term.table_version})"
+            )
         self.term = term.number
-        self.configure(term.limits, now_ns)
+        self.version = max(self.version, term.table_version)
+        self._set_limits(term.limits, now_ns)
         self.links = {}
         self.connections = {}
         self.held_back += self.attached
@@ -120,14 +133,16 @@ class TimedTable(TableState):
             self._waits.earliest_ns,
             self._graces.earliest_ns,
             NEVER if self._grace_until is None else self._grace_until,
-            0 if self._look_below else self._detach_at,
+            0 if self._look_below or self.pending else self._detach_at,
         )
 
     def advance(self, now_ns: int) -> None:
-        """Process expired leases, waits and grace periods, within the `WORK_PER_TURN` budget."""
+        """Serve the pending keys, then expire deadlines within the `WORK_PER_TURN` budget."""
         kinds: tuple[Deadlines[Any, Any], ...] = (self._leases, self._waits, self._graces)
         for kind in kinds:
             kind.open(now_ns)
+        if self.pending:
+            self._serve_pending(now_ns)
         while self._work < WORK_PER_TURN and self._do_next(now_ns):
             pass
         if any(kind.first_due(now_ns) is not None for kind in kinds):
@@ -239,7 +254,7 @@ class TimedTable(TableState):
         self._work += len(waiter.keys)
         wait_end = NEVER if waiter.wait_bucket is None else waiter.wait_end_ns
         for key in waiter.keys:
-            ticket = self._queue(key).holder
+            ticket = self.ticket_of(key)
             if ticket is not None and self.lease_end(ticket) <= min(now, wait_end):
                 self._lease_over(ticket, now)
                 return True

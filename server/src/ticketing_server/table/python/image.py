@@ -6,6 +6,9 @@ compared. Tickets are sorted by token, waiters in the order they joined, and con
 Integers are big-endian. A field that doesn't apply, such as the deadline of an unlimited wait, is
 0.
 
+The first byte is the table's version. Version 2 adds a label and a prefix to each connection, a
+limit after the keys of each ticket and waiter, and the pending keys at the end.
+
 Apart from the table itself, only this module may use the table's private attributes.
 """
 
@@ -19,14 +22,15 @@ from struct import Struct
 from typing import Any, TypeVar
 
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.limits import Limits
+from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION, Limits
+from ticketing_server.table.batches import label_and_prefix
 from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.link import Link
+from ticketing_server.table.python.holders import Holders, Lease, Ticket, limit_of
 from ticketing_server.table.python.lock_table import LockTable
-from ticketing_server.table.python.queues import AFTER_ALL, ENDED, Queue, Waiter
-from ticketing_server.table.python.state import Lease, Ticket, keys_of
-
-IMAGE_VERSION = 1
+from ticketing_server.table.python.queues import AFTER_ALL, ENDED, Queue, SharedWaiter, Waiter
+from ticketing_server.table.python.state import keys_of
+from ticketing_server.table.python.tickets import all_tickets
 
 _Table = TypeVar("_Table", bound=LockTable)
 
@@ -46,7 +50,9 @@ _LIMITS = (
 Adding a field to `Limits` requires a new format version.
 """
 
-_VERSION = Struct(">B")
+_BYTE = Struct(">B")
+_LIMIT = Struct(">H")
+_COUNT = Struct(">I")
 _LIMIT_NUMBERS = Struct(f">{len(_LIMITS)}Q")
 _HEAD = Struct(">BQQQQBQQQQIII")
 """The header layout of a serialised table.
@@ -89,7 +95,8 @@ def dump(table: LockTable) -> bytes:
 def copy_cost(table: LockTable) -> int:
     """Estimate how many microseconds `pieces` takes to yield its first chunk."""
     waiters = table.attached + table.held_back + table.detached
-    return len(table.slots) // _TICKETS_PER_COST + waiters + len(table.connections)
+    tickets = len(table.slots) + table.shared_tickets
+    return tickets // _TICKETS_PER_COST + waiters + len(table.connections)
 
 
 def pieces(table: LockTable) -> Iterator[bytes]:
@@ -99,30 +106,31 @@ def pieces(table: LockTable) -> Iterator[bytes]:
     don't affect the output. Tickets are immutable, so the slow work of sorting and encoding them
     can be spread over the later chunks.
     """
-    slots = list(table.slots.values())
-    tickets = [slot for slot in slots if not isinstance(slot, Queue)]
-    queued = [slot.holder for slot in slots if isinstance(slot, Queue)]
-    # A multi-key ticket appears as the holder in several queues, but must only be serialised once.
-    tickets += {held[0]: held for held in queued if held is not None}.values()
+    tickets, has_limits = all_tickets(table), table.version >= SHARING_VERSION
     waiters = bytearray()
     for waiter in table.line:
         _put_waiter(waiters, waiter)
         _put_keys(waiters, waiter.keys)
+        if has_limits:
+            waiters += _LIMIT.pack(waiter.limit)
+    pending = bytearray(_COUNT.pack(len(table.pending)) if has_limits else b"")
+    for key in table.pending:
+        _put_keys(pending, (key,))
     yield _head(table, len(tickets))
     ranks = []
     for begin in range(0, len(tickets), _SORTED_AT_ONCE):
         ranks.append(sorted(tickets[begin : begin + _SORTED_AT_ONCE], key=itemgetter(0)))
         yield b""
     in_order = merge(*ranks, key=itemgetter(0)) if len(ranks) > 1 else chain(*ranks)
-    while piece := _tickets(islice(in_order, _TICKETS_PER_PIECE)):
+    while piece := _tickets(islice(in_order, _TICKETS_PER_PIECE), has_limits):
         yield piece
-    yield bytes(waiters)
+    yield b"".join((waiters, pending))
 
 
 def _head(table: LockTable, tickets: int) -> bytes:
     """Return the part of the serialised table that comes before the tickets."""
     grace = table._grace_until
-    image = bytearray(_VERSION.pack(IMAGE_VERSION))
+    image = bytearray(_BYTE.pack(table.version))
     image += _LIMIT_NUMBERS.pack(*(getattr(table._limits, name) for name in _LIMITS))
     image += _HEAD.pack(
         _IS_CONFIGURED * table._configured + _HAS_RESTART_GRACE * (grace is not None),
@@ -143,15 +151,19 @@ def _head(table: LockTable, tickets: int) -> bytes:
         is_its_clients = table.links.get(link.client) is link
         flags = _LEAVES * link.leaves + _IS_BROKEN * link.broken + _IS_ITS_CLIENTS * is_its_clients
         image += _CONNECTION.pack(link.number, link.client, flags)
+        if table.version >= SHARING_VERSION:
+            image += label_and_prefix(link)
     return bytes(image)
 
 
-def _tickets(tickets: Iterable[Ticket]) -> bytes:
+def _tickets(tickets: Iterable[Ticket], has_limits: bool) -> bytes:
     image = bytearray()
     for ticket in tickets:
-        token, owner, request_id, _, (_, deadline, began), client = ticket
-        image += _TICKET.pack(token, owner, request_id, client, deadline, began)
+        _, deadline, began = ticket[4]
+        image += _TICKET.pack(ticket[0], ticket[1], ticket[2], ticket[5], deadline, began)
         _put_keys(image, keys_of(ticket))
+        if has_limits:
+            image += _LIMIT.pack(limit_of(ticket))
     return bytes(image)
 
 
@@ -217,9 +229,9 @@ class _Loader:
         """
 
     def load(self, kind: type[_Table]) -> _Table:
-        (version,) = self._take(_VERSION)
-        if version != IMAGE_VERSION:
-            raise self._wrong(f"version must be {IMAGE_VERSION} (got {version})")
+        (version,) = self._take(_BYTE)
+        if not 1 <= version <= TABLE_VERSION:
+            raise self._wrong(f"version must be 1 to {TABLE_VERSION} (got {version})")
         limits = Limits(**dict(zip(_LIMITS, self._take(_LIMIT_NUMBERS), strict=True)))
         (
             flags, grace, term, floor, held_until, looks, next_look, look_below,
@@ -230,6 +242,7 @@ class _Loader:
         self._check(has_grace or not grace, "there is no restart grace, but its end is set")
         self._token_max = last_token.to_bytes(8, "big")
         table = kind(last_token + 1)
+        table.version = version
         table._limits = limits
         table._configured = bool(flags & _IS_CONFIGURED)
         table._grace_until = grace if has_grace else None
@@ -258,6 +271,8 @@ class _Loader:
             if waiter.joined == next_look:
                 table._next_look = waiter
         self._at_what = ("byte", self._at)
+        if version >= SHARING_VERSION:
+            self._pending(table)
         self._check(table._next_join <= next_join, "the next join number is already in use")
         table._next_join = next_join
         self._check(
@@ -273,6 +288,9 @@ class _Loader:
         self._check(flags <= _LEAVES + _IS_BROKEN + _IS_ITS_CLIENTS, "unknown flags")
         link = Link(table.term, number, client, leaves=bool(flags & _LEAVES))
         link.broken = bool(flags & _IS_BROKEN)
+        if table.version >= SHARING_VERSION:
+            link.label = self._text(c.LABEL_BYTES_MAX, "its label is too long")
+            link.prefix = self._text(c.KEY_BYTES_MAX, "its prefix is too long")
         table.connections[number] = link
         if flags & _IS_ITS_CLIENTS:
             self._check(client not in table.links, "its client has another connection")
@@ -281,14 +299,19 @@ class _Loader:
     def _ticket(self, table: LockTable) -> None:
         token, owner, request_id, client, deadline, began = self._take(_TICKET)
         self._at_what = ("ticket", token)
-        keys = self._keys()
+        keys, limit = self._keys_and_limit(table)
         self._check(self._last_token < token <= self._token_max, "out of order")
         self._last_token = token
         slots = table.slots
         bucket = table._leases.bucket(deadline)
         lease: Lease = (bucket, deadline, began)
         ticket: Ticket
-        if len(keys) == 1:
+        if limit > 1:
+            self._check(table._admits(keys[0], limit), "its key has no room for it")
+            self._check(not table._owners.find(owner, request_id, keys[0]), "occurs twice")
+            ticket = (token, owner, request_id, keys[0], lease, client, limit)
+            table._add_holder(ticket)
+        elif len(keys) == 1:
             key = keys[0]
             self._check(key not in slots, "its key is already held")
             ticket = (token, owner, request_id, key, lease, client)
@@ -312,7 +335,13 @@ class _Loader:
         check = self._check
         check(table._next_join <= joined < AFTER_ALL, "out of order")
         table._next_join = joined + 1
-        waiter = Waiter(client, request_id, self._keys(), joined)
+        keys, limit = self._keys_and_limit(table)
+        if limit == 1:
+            waiter = Waiter(client, request_id, keys, joined)
+        else:
+            waiter = SharedWaiter(client, request_id, keys, joined, limit)
+        if len(keys) == 1 and table.shared_tickets:
+            check(not table._owners.find(client, request_id, keys[0]), "already holds its key")
         for other in table.waiting.get(waiter.owner, ()):
             check(other.keys != waiter.keys, "occurs twice")
         waiter.lease_ms = lease_ms
@@ -348,6 +377,31 @@ class _Loader:
         if link is None or link.leaves != leaves or link.client != waiter.client:
             raise self._wrong("doesn't match its connection")
         return link
+
+    def _pending(self, table: LockTable) -> None:
+        (count,) = self._take(_COUNT)
+        for _ in range(count):
+            key, *others = self._keys()
+            slot = table.slots.get(key)
+            is_shared = isinstance(slot, Queue) and isinstance(slot.holder, Holders)
+            self._check(is_shared and not others, "a pending key isn't shared")
+            self._check(key not in table.pending, "a key is pending twice")
+            table.pending[key] = None
+
+    def _keys_and_limit(self, table: LockTable) -> tuple[tuple[bytes, ...], int]:
+        keys = self._keys()
+        if table.version < SHARING_VERSION:
+            return keys, 1
+        (limit,) = self._take(_LIMIT)
+        self._check(limit == 1 or (limit and len(keys) == 1), "wrong limit")
+        return keys, limit
+
+    def _text(self, length_max: int, too_long: str) -> bytes:
+        (length,) = self._take(_BYTE)
+        self._check(length <= length_max, too_long)
+        self._at += length
+        self._check(self._at <= len(self._image), "ends too soon")
+        return self._image[self._at - length : self._at]
 
     def _keys(self) -> tuple[bytes, ...]:
         image = self._image

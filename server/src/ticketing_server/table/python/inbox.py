@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND
-from ticketing_server.protocol.wire import Command, split, split_uniform
+from ticketing_server.protocol.wire import INSPECT, Command, split, split_uniform
 from ticketing_server.table import batches
 from ticketing_server.table.batches import Run
 from ticketing_server.table.interface import SHARE_MAX, WORK_MAX, Replies
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.work import afford
+
+_INSPECT_HEAD = bytes((INSPECT, 0))
 
 
 class PythonInbox:
@@ -23,6 +25,8 @@ class PythonInbox:
         self._runs: list[Run] = []
         self._later: list[Run] = []
         """The requests that the previous turn deferred."""
+        self._has_inspects = False
+        """Whether the next turn has an inspect request, which is small but may be expensive."""
         self._has_refused = False
         """Whether the next call to `turn` only completes the last one, and gets no new budget."""
 
@@ -40,9 +44,12 @@ class PythonInbox:
             self._runs.append((self._links[number], commands))
             return None
         pongs: list[bytes] = []
-        commands, used, bad = split(data, pongs)
+        commands, used, bad = split(data, pongs, self._links[number].protocol)
         if commands:
             self.add(number, commands)
+            # Searching the bytes first is much faster than looking at every command.
+            if _INSPECT_HEAD in data and any(command[0] == INSPECT for command in commands):
+                self._has_inspects = True
         if bad is not None:
             return b"".join(pongs), data[used:]
         if used < len(data):
@@ -67,7 +74,8 @@ class PythonInbox:
         """See `Inbox.turn`."""
         table = self._table
         runs, self._runs = self._runs, []
-        if (self._later or table.waiting_sets) and not self._has_refused:
+        if (self._later or table.waiting_sets or self._has_inspects) and not self._has_refused:
+            self._has_inspects = False
             runs = self._afford(runs)
         replies = table.answer(now_ns, runs)
         self._has_refused = bool(table.refused)

@@ -12,7 +12,7 @@ reply to another link, the other link is added to `dirty`.
 A **link** represents a connection in the table. It contains the connection's term, number and
 client id, and specifies whether the waiters are detached or removed when the connection ends.
 
-Some commands are internal and never appear in version 4 frames:
+Some commands are internal and never appear in frames:
 
 - `CONNECT`: the link becomes its client's current connection. If one of the client's tickets
   ends, the notification is sent to this link.
@@ -24,6 +24,8 @@ Some commands are internal and never appear in version 4 frames:
   exactly the ticket's keys, the reply is `wire.OTHER_KEYS` and nothing changes.
 - `FORCE_RELEASE`: a release by an operator. The operand is the token, and the tail is one of the
   ticket's keys.
+- `FORBIDDEN`: takes the place of a request that names a key outside the link's prefix. The tail is
+  the request's op and tail.
 
 Version 3 sessions use the table as follows: each connection has a `Link` with `leaves=True` and a
 random client id. Acquire requests become `ACQUIRE` or `ACQUIRE_SET` commands, and release requests
@@ -40,20 +42,31 @@ reattach to their waiters, so these waiters are removed. All of this is done in 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from struct import Struct
 from typing import Any
 
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.commands import CONNECT, DISCONNECT, INTERNAL, RELEASE_KEYS
+from ticketing_server.protocol.commands import (
+    CONNECT,
+    DISCONNECT,
+    FORBIDDEN,
+    INTERNAL,
+    RELEASE_KEYS,
+)
 from ticketing_server.protocol.wire import (
     ACQUIRE,
+    ACQUIRE_LIMITED,
     ACQUIRE_SET,
+    BOUNDS,
     CANCEL,
     CANCELLED,
     EXTEND,
     EXTENDED,
     GRANTED,
+    INSPECT,
+    LEASE_BYTES,
+    LIMIT_BYTES,
     NOT_HELD,
     NOT_WAITED,
     OTHER_KEYS,
@@ -65,8 +78,11 @@ from ticketing_server.table.batches import Run
 from ticketing_server.table.deadlines import BUCKET_BITS, BUCKET_ITEMS, MS
 from ticketing_server.table.interface import Replies
 from ticketing_server.table.link import Link
+from ticketing_server.table.python.access import forbidden, is_outside, keys_named, restrict
 from ticketing_server.table.python.expiry import TimedTable
-from ticketing_server.table.python.state import Lease, keys_of
+from ticketing_server.table.python.holders import Lease, Ticket, limit_of
+from ticketing_server.table.python.inspecting import WORK_PER_INSPECT, inspect
+from ticketing_server.table.python.state import keys_of
 
 _HOLD_SAMPLE_NS = 10 * MS
 """The sampling interval for ticket hold times on the fast path of `apply`.
@@ -75,17 +91,17 @@ Recording the hold time of every ticket would slow down releases.
 """
 _U32 = Struct(">I")
 _WAIT_AND_LEASE = Struct(">II")
-_LEASE_BYTES = 4
 
 
 def _find_nothing(_key: bytes) -> None:
     return None
 
 
-def _keys_named(op: int, tail: Any) -> tuple[bytes, ...]:
-    if op == EXTEND:
-        tail = tail[_LEASE_BYTES:]
-    return tail if isinstance(tail, tuple) else (tail,)
+def _op_name(op: int, tail: Any) -> str:
+    """Return the name under which a request is counted."""
+    if op == RELEASE_KEYS:
+        return "release" if len(tail) == 1 else "release_set"
+    return "acquire" if op == ACQUIRE_SET and len(tail) == 1 else BOUNDS[op][0]
 
 
 class LockTable(TimedTable):
@@ -113,7 +129,7 @@ class LockTable(TimedTable):
 
     def apply(self, now_ns: int, runs: Iterable[Run]) -> None:
         """Process expired deadlines, then execute the commands in `runs` in order."""
-        self._work = self.requests = 0
+        self._work = self._further = self.requests = 0
         if now_ns >= self.wake_at():
             self.advance(now_ns)
         slots = self.slots
@@ -139,13 +155,14 @@ class LockTable(TimedTable):
         for link, commands in runs:
             if link.broken:
                 commands = [command for command in commands if command[0] in INTERNAL]
+            if link.prefix:
+                commands = restrict(commands, link.prefix)
             client = link.client
             out = link.out
             count = len(commands)
             self.requests += count
-            # `len(slots)` is an upper bound on the number of held keys, so this check is
-            # conservative.
-            has_room = len(slots) + count <= held_keys_max
+            # The sum is an upper bound on the number of held keys, so this check is conservative.
+            has_room = len(slots) + self.shared_tickets + count <= held_keys_max
             for op, request_id, operand, tail in commands:
                 if op == ACQUIRE:
                     if has_room and tail not in slots:
@@ -175,17 +192,18 @@ class LockTable(TimedTable):
                             continue
                 elif op == RELEASE:
                     ended = find(tail)
-                    # A key maps directly to its ticket only if the key has no waiters and the
-                    # ticket holds no other keys. Otherwise, the key maps to a queue.
+                    # A key maps directly to its ticket only if the key has no waiters, and the
+                    # ticket is exclusive and holds no other keys. Otherwise, it maps to a queue.
                     if ended.__class__ is tuple and ended[0] == operand and ended[5] == client:
                         del slots[tail], ended[4][0][operand]
                         out += RELEASED, request_id
                         continue
                 if not self._one(link, op, request_id, operand, tail, now_ns):
                     break
-                # `has_room` was calculated assuming that each command adds one key, but a multi-key
-                # acquire may have added several.
-                has_room = has_room and op != ACQUIRE_SET
+                # `has_room` assumes that each command adds one key, but a set or a group of readers
+                # may have added several.
+                if op == ACQUIRE_SET or self.shared_tickets:
+                    has_room = len(slots) + self.shared_tickets + count <= held_keys_max
         if now_ns >= self._sample_at and ended.__class__ is tuple:
             bucket, _, began = ended[4]
             if ended[0] not in bucket:
@@ -201,18 +219,21 @@ class LockTable(TimedTable):
 
         Return False if the rest of the connection's batch must be ignored.
         """
-        if self._is_behind and op not in (CONNECT, DISCONNECT):
-            self._end_overdue(_keys_named(op, tail), now)
+        if self._is_behind and op not in (CONNECT, DISCONNECT, FORBIDDEN):
+            self._end_overdue_for(link, op, request_id, operand, keys_named(op, tail), now)
         if op == ACQUIRE:
-            return self._acquire(link, request_id, operand, (tail,), now)
+            return self._acquire(link, request_id, operand, (tail,), 1, now)
         if op == ACQUIRE_SET:
-            return self._acquire(link, request_id, operand, tail, now)
+            return self._acquire(link, request_id, operand, tail, 1, now)
         if op == RELEASE:
             self._release(link, request_id, operand, tail, now)
         elif op == EXTEND:
             return self._extend(link, request_id, operand, tail, now)
         elif op == CANCEL:
             self._cancel(link, request_id, operand, tail, now)
+        elif op == ACQUIRE_LIMITED:
+            limit = tail[0] << 8 | tail[1]
+            return self._acquire(link, request_id, operand, (tail[LIMIT_BYTES:],), limit, now)
         elif op == RELEASE_KEYS:
             self._release_keys(link, request_id, operand, tail, now)
         elif op == CONNECT:
@@ -220,18 +241,46 @@ class LockTable(TimedTable):
             self.connections[link.number] = link
         elif op == DISCONNECT:
             self._disconnect(link, now)
+        elif op == INSPECT:
+            self._work += WORK_PER_INSPECT
+            link.out.append(inspect(self, request_id, tail, now))
+            self._results["inspect", "holders"] += 1
+        elif op == FORBIDDEN:
+            self._forbid(link, _op_name(*tail), request_id)
         else:
             self._force_release(operand, tail, now)
         return True
 
+    def _end_overdue_for(
+        self, link: Link, op: int, request_id: bytes, operand: bytes, keys: tuple[bytes, ...],
+        now: int,
+    ) -> None:  # fmt: skip
+        """Call `_end_overdue`, after removing a command's own shared ticket if it has expired."""
+        own: Ticket | None = None
+        if op in (ACQUIRE, ACQUIRE_SET, ACQUIRE_LIMITED):
+            own = self._ticket_for(keys[0], link.client, request_id)
+        elif op == CANCEL:
+            own = self._ticket_for(keys[0], link.client, operand)
+        elif op != INSPECT:
+            own = self.ticket_of(keys[0], operand)
+        if own is not None and limit_of(own) > 1 and self.lease_end(own) <= now:
+            self._lease_over(own, now)
+        self._end_overdue(keys, now)
+
+    def _forbid(self, link: Link, op: str, request_id: bytes) -> None:
+        link.out.append(forbidden(request_id, link.prefix))
+        self._results[op, "error"] += 1
+        self.forbidden += 1
+
     def _acquire(
-        self, link: Link, request_id: bytes, operand: bytes, keys: tuple[bytes, ...], now: int
-    ) -> bool:
-        op = "acquire" if len(keys) == 1 else "acquire_set"
+        self, link: Link, request_id: bytes, operand: bytes, keys: tuple[bytes, ...], limit: int,
+        now: int,
+    ) -> bool:  # fmt: skip
+        op = "acquire_limited" if limit > 1 else "acquire" if len(keys) == 1 else "acquire_set"
         wait_ms, lease_ms = _WAIT_AND_LEASE.unpack(operand)
         if not c.LEASE_MS_MIN <= lease_ms <= c.LEASE_MS_MAX:
             return self._refuse_lease(link, op, request_id, lease_ms)
-        held = self.ticket_of(keys[0])
+        held = self._ticket_for(keys[0], link.client, request_id)
         if held and held[1] == link.client and held[2] == request_id and keys_of(held) == keys:
             self._lease_again(held, lease_ms, now)
             link.out += GRANTED, request_id, held[0], NOT_WAITED
@@ -245,25 +294,34 @@ class LockTable(TimedTable):
             # Check the lease limit last, so that it isn't applied to resent requests. The limit may
             # have been lowered since they were first accepted.
             return self._refuse_lease(link, op, request_id, lease_ms)
-        if self._grace_until is None and self._are_free(keys):
-            if self.held_keys + len(keys) > self._limits.held_keys:
-                self._overloaded(link, op, request_id, "held_keys")
-                return True
-            token = self._hold(keys, link.client, request_id, self._lease(lease_ms, now))
+        is_free = self._are_free(keys) if limit == 1 else self._admits(keys[0], limit)
+        is_free = is_free and self._grace_until is None
+        # A shared request is refused even if it would wait, because its grant adds a held key.
+        if (is_free or limit > 1) and self.held_keys + len(keys) > self._limits.held_keys:
+            self._overloaded(link, op, request_id, "held_keys")
+        elif is_free:
+            lease = self._lease(lease_ms, now)
+            if limit == 1:
+                token = self._hold(keys, link.client, request_id, lease)
+            else:
+                token = self._share(keys[0], link.client, request_id, lease, limit)
             link.out += GRANTED, request_id, token, NOT_WAITED
             self._results[op, "granted"] += 1
         elif wait_ms == c.WAIT_MS_TRY:
             link.out += TIMED_OUT, request_id
             self._results[op, "timed_out"] += 1
         else:
-            self._join(link, op, request_id, keys, wait_ms, lease_ms, now)
+            self._join(link, op, request_id, keys, wait_ms, lease_ms, limit, now)
         return True
 
     def _release(self, link: Link, request_id: bytes, token: bytes, key: bytes, now: int) -> None:
-        ticket = self.ticket_of(key)
+        ticket = self.ticket_of(key, token)
         if ticket is None or ticket[0] != token:
             link.out += NOT_HELD, request_id
             self._results["release", "not_held"] += 1
+            return
+        if link.prefix and is_outside(keys_of(ticket), link.prefix):
+            self._forbid(link, "release", request_id)
             return
         link.out += RELEASED, request_id
         self._results["release", "released"] += 1
@@ -273,12 +331,12 @@ class LockTable(TimedTable):
         self, link: Link, request_id: bytes, token: bytes, keys: tuple[bytes, ...], now: int
     ) -> None:
         op = "release" if len(keys) == 1 else "release_set"
-        ticket = self.ticket_of(keys[0])
+        ticket = self.ticket_of(keys[0], token)
         if ticket is not None and ticket[0] == token and keys_of(ticket) == keys:
             link.out += RELEASED, request_id
             self._results[op, "released"] += 1
             self._end_by(link, ticket, now)
-        elif any(held[0] == token for held in map(self.ticket_of, keys) if held is not None):
+        elif any((held := self.ticket_of(key, token)) and held[0] == token for key in keys):
             link.out += OTHER_KEYS, request_id
             self._results[op, "error"] += 1
         else:
@@ -289,10 +347,13 @@ class LockTable(TimedTable):
         (lease_ms,) = _U32.unpack_from(tail)
         if not c.LEASE_MS_MIN <= lease_ms <= self._limits.max_lease_ms:
             return self._refuse_lease(link, "extend", request_id, lease_ms)
-        ticket = self.ticket_of(tail[_LEASE_BYTES:])
+        ticket = self.ticket_of(tail[LEASE_BYTES:], token)
         if ticket is None or ticket[0] != token:
             link.out += NOT_HELD, request_id
             self._results["extend", "not_held"] += 1
+            return True
+        if link.prefix and is_outside(keys_of(ticket), link.prefix):
+            self._forbid(link, "extend", request_id)
             return True
         deadline, began = self.lease_end(ticket), ticket[4][2]
         ended = max(deadline, now + lease_ms * MS)
@@ -304,6 +365,9 @@ class LockTable(TimedTable):
     def _cancel(
         self, link: Link, request_id: bytes, acquire_id: bytes, key: bytes, now: int
     ) -> None:
+        if link.prefix and is_outside(self._keys_to_cancel(link, acquire_id, key), link.prefix):
+            self._forbid(link, "cancel", request_id)
+            return
         link.out += CANCELLED, request_id
         self._results["cancel", "cancelled"] += 1
         freed: set[bytes] = set()
@@ -312,13 +376,22 @@ class LockTable(TimedTable):
                 self.wait["cancelled"].add(now - waiter.arrived_ns)
                 self._leave(waiter)
                 freed.update(waiter.keys)
-        ticket = self.ticket_of(key)
+        ticket = self._ticket_for(key, link.client, acquire_id)
         if ticket is not None and ticket[1] == link.client and ticket[2] == acquire_id:
             self._end_by(link, ticket, now, freed)
         else:
             # Remove all cancelled waiters before granting the freed keys, so that no key goes to a
             # cancelled waiter.
             self._hand_on(freed, now)
+
+    def _keys_to_cancel(self, link: Link, acquire_id: bytes, key: bytes) -> Iterator[bytes]:
+        """Yield the keys of the waiters and the ticket that a cancel request would remove."""
+        for waiter in self.waiting.get(link.client + acquire_id, ()):
+            if key in waiter.keys:
+                yield from waiter.keys
+        held = self._ticket_for(key, link.client, acquire_id)
+        if held is not None and held[1:3] == (link.client, acquire_id):
+            yield from keys_of(held)
 
     def _disconnect(self, link: Link, now: int) -> None:
         """Remove a connection, and detach or remove its waiters."""
@@ -331,7 +404,7 @@ class LockTable(TimedTable):
         self._end_link(link, now)
 
     def _force_release(self, token: bytes, key: bytes, now: int) -> None:
-        ticket = self.ticket_of(key)
+        ticket = self.ticket_of(key, token)
         if ticket is not None and ticket[0] == token:
             self._tell("force_released", ticket, now)
             self._end(ticket, "operator", now)

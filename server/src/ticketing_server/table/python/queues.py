@@ -6,9 +6,9 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
 from itertools import islice
 from operator import attrgetter
-from typing import Any
 
 from ticketing_server.table.link import Link
+from ticketing_server.table.python.holders import Holders, Ticket
 
 _BLOCK_WAITERS = 512
 AFTER_ALL = 1 << 63
@@ -44,6 +44,9 @@ class Waiter:
         "wait_end_ns",
     )
 
+    limit = 1
+    """How many holders the waiter tolerates, including itself."""
+
     def __init__(
         self, client: bytes, request_id: bytes, keys: tuple[bytes, ...], joined: int
     ) -> None:
@@ -68,7 +71,7 @@ class Waiter:
 
     @property
     def op(self) -> str:
-        """The type of request that created this waiter: `acquire` or `acquire_set`."""
+        """The type of request that created this waiter."""
         return "acquire" if len(self.keys) == 1 else "acquire_set"
 
     def forget_deadlines(self) -> None:
@@ -79,6 +82,23 @@ class Waiter:
         if self.grace_bucket is not None:
             self.grace_bucket.pop(self.joined, None)
             self.grace_bucket = None
+
+
+class SharedWaiter(Waiter):
+    """A waiter with a limit above 1. Exclusive waiters need no memory for their limit."""
+
+    __slots__ = ("limit",)
+
+    def __init__(
+        self, client: bytes, request_id: bytes, keys: tuple[bytes, ...], joined: int, limit: int
+    ) -> None:
+        Waiter.__init__(self, client, request_id, keys, joined)
+        self.limit = limit
+
+    @property
+    def op(self) -> str:
+        """See `Waiter.op`."""
+        return "acquire_limited"
 
 
 _joined = attrgetter("joined")
@@ -151,7 +171,7 @@ class Line:
 
 
 class Queue:
-    """The queue for a key that has waiters or is held by a multi-key ticket.
+    """The queue for a key that has waiters, a multi-key ticket or shared tickets.
 
     `line` lists the attached waiters in arrival order. It includes those whose clients have yet to
     reconnect after a failover. The list is split into short blocks, so that insertion and removal
@@ -161,8 +181,8 @@ class Queue:
     __slots__ = ("attached", "detached", "holder", "line")
 
     def __init__(self) -> None:
-        self.holder: Any = None
-        """The ticket that holds the key, or None."""
+        self.holder: Ticket | Holders | None = None
+        """The key's exclusive ticket, its shared tickets, or None."""
         self.attached = 0
         self.detached = 0
         self.line: list[list[Waiter]] = []
@@ -173,6 +193,11 @@ class Queue:
         True if the key has no holder and no attached waiters.
         """
         return self.holder is None and not self.attached
+
+    def has_room_for(self, limit: int) -> bool:
+        """Whether the holders and a request with this limit tolerate each other."""
+        holder = self.holder
+        return holder is None or (type(holder) is Holders and holder.admit(limit))
 
     def first(self) -> Waiter | None:
         """Return the first waiter that isn't detached, or None."""

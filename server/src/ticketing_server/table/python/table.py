@@ -19,12 +19,15 @@ from ticketing_server.table.interface import (
 )
 from ticketing_server.table.link import Link
 from ticketing_server.table.python import image, work
+from ticketing_server.table.python.holders import Holders, Ticket, limit_of
 from ticketing_server.table.python.inbox import PythonInbox
+from ticketing_server.table.python.inspecting import holders_of, label_of
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.queues import Queue, Waiter
-from ticketing_server.table.python.state import Ticket, keys_of
+from ticketing_server.table.python.state import keys_of
 
 _REPLY_HEAD = Struct(">QI")
+_TOKEN_MAX = (1 << 64) - 1
 
 
 class PythonTable(LockTable):
@@ -51,7 +54,8 @@ class PythonTable(LockTable):
     ) -> bytes:  # fmt: skip
         """See `Table.apply_batch`."""
         if runs is None:
-            answers = self.answer(now_ns, batches.decode(payload, term, self.connections))
+            decoded = batches.decode(payload, term, self.connections, self.version)
+            answers = self.answer(now_ns, decoded)
         else:
             answers = self.answer(now_ns, [(run.link, run.commands) for run in runs])
         if replies is not None:
@@ -80,9 +84,30 @@ class PythonTable(LockTable):
         """See `Table.key`."""
         slot = self.slots.get(key)
         if not isinstance(slot, Queue):
-            return None if slot is None else KeyRecord(self._ticket_record(slot), 0, 0)
-        ticket = None if slot.holder is None else self._ticket_record(slot.holder)
-        return KeyRecord(ticket, slot.attached, slot.detached)
+            return None if slot is None else KeyRecord(self._ticket_record(slot), 0, 0, 1, 1)
+        holder, waiters = slot.holder, (slot.attached, slot.detached)
+        if holder is None:
+            return KeyRecord(None, *waiters, 0, None)
+        if isinstance(holder, Holders):
+            oldest = self._ticket_record(holder.oldest())
+            return KeyRecord(oldest, *waiters, holder.count, holder.limit)
+        return KeyRecord(self._ticket_record(holder), *waiters, 1, 1)
+
+    def ticket(self, key: bytes, token: int) -> TicketRecord | None:
+        """See `Table.ticket`."""
+        found = self.holders(key, token - 1, 1)
+        return found[0] if found and found[0].token == token else None
+
+    def holders(self, key: bytes, after: int, limit: int) -> list[TicketRecord]:
+        """See `Table.holders`."""
+        _, tickets = holders_of(self, key, min(max(after, 0), _TOKEN_MAX).to_bytes(8, "big"))
+        return [self._ticket_record(ticket) for ticket in islice(tickets, limit)]
+
+    def shared(self, keys: list[bytes]) -> list[bytes]:
+        """See `Table.shared`."""
+        if not self.shared_keys:
+            return []
+        return [key for key in keys if (ticket := self.ticket_of(key)) and limit_of(ticket) > 1]
 
     def queue(self, key: bytes, after: int, limit: int) -> list[WaiterRecord]:
         """See `Table.queue`."""
@@ -117,7 +142,7 @@ class PythonTable(LockTable):
         return {
             key: int.from_bytes(ticket[0], "big")
             for key in keys
-            if (ticket := self.ticket_of(key)) and (clients is None or ticket[-1] in clients)
+            if (ticket := self.ticket_of(key)) and (clients is None or ticket[5] in clients)
         }
 
     def count_waiters(self, keys: list[bytes]) -> dict[bytes, int]:
@@ -129,9 +154,16 @@ class PythonTable(LockTable):
         }
 
     def _ticket_record(self, ticket: Ticket) -> TicketRecord:
-        token, owner, _, _, (_, _, began_ns), client = ticket
-        number, ends_ns = int.from_bytes(token, "big"), self.lease_end(ticket)
-        return TicketRecord(number, keys_of(ticket), owner, client, began_ns, ends_ns)
+        return TicketRecord(
+            int.from_bytes(ticket[0], "big"),
+            keys_of(ticket),
+            ticket[1],
+            ticket[5],
+            ticket[4][2],
+            self.lease_end(ticket),
+            limit_of(ticket),
+            label_of(self, ticket),
+        )
 
     def _waiter_record(self, waiter: Waiter) -> WaiterRecord:
         link = waiter.link
@@ -144,4 +176,5 @@ class PythonTable(LockTable):
             link.number if link else None,
             waiter.arrived_ns,
             waiter.wait_end_ns if waiter.wait_bucket is not None else None,
+            waiter.limit,
         )

@@ -3,7 +3,8 @@
 A small request can cause a lot of work. For example, a 28-byte frame can release 16 keys, and each
 of them may unblock another multi-key request. A server in memory mode therefore limits the work per
 event loop iteration, and a cluster leader limits the work per log entry. In a cluster, only the
-leader uses these estimates, so they don't have to match between nodes.
+leader uses these estimates, so they don't have to match between nodes. They leave out the further
+grants of shared keys, which the table limits itself.
 """
 
 from __future__ import annotations
@@ -12,8 +13,17 @@ from collections.abc import Sequence
 
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.commands import RELEASE_KEYS
-from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_SET, CANCEL, RELEASE, Command
+from ticketing_server.protocol.wire import (
+    ACQUIRE,
+    ACQUIRE_LIMITED,
+    ACQUIRE_SET,
+    CANCEL,
+    INSPECT,
+    RELEASE,
+    Command,
+)
 from ticketing_server.table.link import Link
+from ticketing_server.table.python.inspecting import WORK_PER_INSPECT
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.queues import Queue
 from ticketing_server.table.python.state import keys_of
@@ -35,18 +45,20 @@ def afford(table: LockTable, link: Link, commands: Sequence[Command], room: int)
         if op == ACQUIRE:
             cost += _JOIN_COST if tail in slots and not operand.startswith(_TRY) else 1
         elif op in (RELEASE, RELEASE_KEYS):
-            slot = slots.get(tail if op == RELEASE else tail[0])
+            named = tail if op == RELEASE else tail[0]
             cost += 1
-            if isinstance(slot, Queue) and slot.holder is not None:
-                cost += sum(_cost_of_next(table, key) for key in keys_of(slot.holder))
+            if isinstance(slots.get(named), Queue) and (ticket := table.ticket_of(named)):
+                cost += sum(_cost_of_next(table, key) for key in keys_of(ticket))
         elif op == ACQUIRE_SET:
             cost += _JOIN_COST + len(tail)
         elif op == CANCEL:
             cost += 1
             for waiter in table.waiting.get(link.client + operand, ()):
                 cost += len(waiter.keys) + sum(_cost_behind(table, key) for key in waiter.keys)
+        elif op == ACQUIRE_LIMITED:
+            cost += _JOIN_COST
         else:
-            cost += 1
+            cost += WORK_PER_INSPECT if op == INSPECT else 1
         count += 1
         if cost >= room:
             break
@@ -66,6 +78,6 @@ def _cost_behind(table: LockTable, key: bytes) -> int:
     This cost arises if the first waiter leaves the queue.
     """
     slot = table.slots.get(key)
-    if not isinstance(slot, Queue) or slot.holder is not None or slot.attached < 2:
+    if not isinstance(slot, Queue) or isinstance(slot.holder, tuple) or slot.attached < 2:
         return 0
     return c.SET_KEYS_MAX if table.waiting_sets else 1
