@@ -11,7 +11,15 @@ from struct import Struct
 from typing import Any
 
 from ticketing._wire import constants_gen as c
-from ticketing._wire.frames import HEADER, HEADER_BYTES, Malformed, check_length, encode_keys
+from ticketing._wire.frames import (
+    HEADER,
+    HEADER_BYTES,
+    Malformed,
+    check_length,
+    decode_holders,
+    decode_label,
+    encode_keys,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +43,10 @@ CLIENT_FRAMES = (
     ),
     _layout("acquire", c.OP_ACQUIRE, "QII", "request_id wait_ms lease_ms", "key"),
     _layout("acquire_set", c.OP_ACQUIRE_SET, "QII", "request_id wait_ms lease_ms", "keys"),
+    _layout(
+        "acquire_limited", c.OP_ACQUIRE_LIMITED, "QIIH", "request_id wait_ms lease_ms limit", "key"
+    ),
+    _layout("inspect", c.OP_INSPECT, "Q", "request_id", "key"),
     _layout("release", c.OP_RELEASE, "QQ", "request_id token", "key"),
     _layout("extend", c.OP_EXTEND, "QQI", "request_id token lease_ms", "key"),
     _layout("cancel", c.OP_CANCEL, "QQ", "request_id acquire_id", "key"),
@@ -49,6 +61,7 @@ SERVER_FRAMES = (
     _layout("not_held", c.REPLY_NOT_HELD, "Q", "request_id"),
     _layout("extended", c.REPLY_EXTENDED, "QI", "request_id lease_ms"),
     _layout("cancelled", c.REPLY_CANCELLED, "Q", "request_id"),
+    _layout("holders", c.REPLY_HOLDERS, "QIII", "request_id holders waiters paused_ms", "oldest"),
     _layout("dropped", c.REPLY_DROPPED, "QB", "token reason"),
     _layout("leader", c.REPLY_LEADER, "", "", "leader"),
     _layout("error", c.REPLY_ERROR, "QB", "request_id code", "text"),
@@ -70,6 +83,8 @@ _BODY_BYTES = {"client": c.CLIENT_BODY_BYTES, "server": c.SERVER_BODY_BYTES}
 _VALUE_BOUNDS: dict[tuple[str, str], tuple[int, int]] = {
     ("acquire", "lease_ms"): (c.LEASE_MS_MIN, c.LEASE_MS_MAX),
     ("acquire_set", "lease_ms"): (c.LEASE_MS_MIN, c.LEASE_MS_MAX),
+    ("acquire_limited", "lease_ms"): (c.LEASE_MS_MIN, c.LEASE_MS_MAX),
+    ("acquire_limited", "limit"): (c.HOLDER_LIMIT_MIN, c.HOLDER_LIMIT_SHARED),
     ("extend", "lease_ms"): (c.LEASE_MS_MIN, c.LEASE_MS_MAX),
 }
 
@@ -121,7 +136,7 @@ def decode(direction: str, frame: bytes) -> tuple[str, dict[str, Any]]:
     if layout.tail == "keys":
         values["keys"] = _decode_keys(tail)
     elif layout.tail:
-        _check_text(layout.tail, tail)
+        _check_tail(layout.tail, tail, values)
         values[layout.tail] = tail
     return layout.name, values
 
@@ -139,8 +154,12 @@ def _check_server_values(name: str, values: Mapping[str, Any]) -> None:
         raise Malformed("body", f"code {values['code']} is unknown")
 
 
-def _check_text(field: str, tail: bytes) -> None:
-    if field == "label" and not all(0x21 <= byte <= 0x7E for byte in tail):
+def _check_tail(field: str, tail: bytes, values: Mapping[str, Any]) -> None:
+    if field == "oldest":
+        decode_holders(tail)
+    elif field == "label" and values["version"] > c.PROTOCOL_VERSION_MIN:
+        decode_label(tail)
+    elif field == "label" and not all(0x21 <= byte <= 0x7E for byte in tail):
         raise Malformed("body", "label has bytes other than printable ASCII without space")
 
 

@@ -241,7 +241,7 @@ class Verbs:
             elif field in ("release_on_close", "lazy"):
                 options[field] = bool(value)
             else:
-                options[field] = value.decode() if field in TEXTS else value
+                options[field] = key_of(value, text=1) if field in TEXTS else value
         connect = ticketing.sync.connect if api == "sync" else ticketing.connect
         client = await settled(connect(**options))
         self.clients[name], self.seen[name] = (api, client), seen
@@ -249,6 +249,11 @@ class Verbs:
 
     def acquiring(self, fields: Fields) -> Any:
         client, text, options = self.client(fields), fields.get("text", 0), times(fields)
+        if "limit" in fields:
+            limit = fields["limit"]
+            options["limit"] = limit if isinstance(limit, int) else float(limit)
+        if "shared" in fields:
+            options["shared"] = bool(fields["shared"])
         if "keys" in fields:
             # `try_acquire` accepts only one key. To acquire several keys without waiting, set
             # `wait_timeout` to 0 instead.
@@ -304,6 +309,20 @@ class Verbs:
             waiting.cancel()
         if not lost:
             raise Ended("pending")
+
+    async def do_inspect(self, fields: Fields) -> Fields:
+        key = key_of(fields["key"], fields.get("text", 0))
+        found = await settled(self.client(fields).inspect(key))
+        return {
+            "holders": found.holder_count,
+            "waiters": found.waiter_count,
+            "paused_ms": round(found.paused_for * 1000),
+            "tokens": [one.token for one in found.holders],
+            "limits": [one.limit or constants.HOLDER_LIMIT_SHARED for one in found.holders],
+            "remaining_ms": [round(one.remaining * 1000) for one in found.holders],
+            "labels": [one.label.encode() for one in found.holders],
+            "names": [one.name.encode() for one in found.holders],
+        }
 
     async def do_ping(self, fields: Fields) -> None:
         await settled(self.client(fields).ping())

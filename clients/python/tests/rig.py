@@ -196,12 +196,12 @@ class Rig:
             leader=leader,
         )
 
-    def ready(self, **welcome: Any) -> Rig:
+    def ready(self, version: int = 5, **welcome: Any) -> Rig:
         """Connect or reconnect to a server that accepts requests."""
         if not self.connects:
             self.open()
         self.until_connecting()
-        self.greet()
+        self.greet(high=version)
         self.welcome(**welcome)
         return self
 
@@ -215,7 +215,12 @@ class Rig:
     # Helpers for making client calls.
 
     def acquire(
-        self, *keys: str | bytes, lease: Any = 10, wait: Any = None, auto: bool | None = None
+        self,
+        *keys: str | bytes,
+        lease: Any = 10,
+        wait: Any = None,
+        auto: bool | None = None,
+        **sharing: Any,
     ) -> Call:
         """Start acquiring the keys. By default, the lease is 10 s and is not renewed."""
         call = Call(self)
@@ -226,6 +231,7 @@ class Rig:
             auto_extend=auto,
             waiter=call.waiter,
             now_ns=self.now,
+            **sharing,
         )
         self.run()
         return call
@@ -261,6 +267,12 @@ class Rig:
     def adopt(self, reference: str, lease: Any = 10, auto: bool | None = None) -> Call:
         call = Call(self)
         call.request = self.core.adopt(reference, lease, auto, call.waiter, self.now)
+        self.run()
+        return call
+
+    def inspect(self, key: str = "k") -> Call:
+        call = Call(self)
+        call.request = self.core.inspect(key, call.waiter, self.now)
         self.run()
         return call
 

@@ -217,7 +217,8 @@ def test_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     settings = Options().core_settings()
     assert settings.endpoints == (Endpoint("env", 9),)
     assert settings.secret == b"env secret"
-    assert settings.label == f"env_name;python/{__version__}".encode()
+    assert settings.label == f"env name;python/{__version__}".encode()
+    assert settings.old_label == f"env_name;python/{__version__}".encode()
     settings = Options(url="ticketing://arg:1", secret=b"arg", name="arg").core_settings()
     assert settings.endpoints == (Endpoint("arg", 1),)
     assert settings.secret == b"arg"
@@ -225,16 +226,18 @@ def test_environment(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_labels() -> None:
-    """REQ-BYTES-LABEL: generated client labels are sanitised and limited to 64 bytes.
+    """REQ-BYTES-LABEL REQ-BYTES-UNICODE: generated labels are sanitised, and cut to 64 bytes.
 
     A custom label is used unchanged if it is valid, and rejected otherwise.
     """
-    label = arguments.make_label("é x\t" + "n" * 100, "0.1.0")
+    unicode = arguments.make_label("é \t\x85\udcff!" + "請" * 30, "0.1.0")
+    assert unicode.decode() == "é ___!" + "請" * 14 + ";python/0.1.0"
+    label = arguments.make_old_label("é x\t" + "n" * 100, "0.1.0")
     assert label.startswith(b"__x_nnn")
     assert label.endswith(b"n;python/0.1.0")
     assert len(label) == 64
     assert Options(label="as;given/1").core_settings().label == b"as;given/1"
-    for bad in ("", "a b", "é", "x" * 65, b"\x7f", 5):
+    for bad in ("", "a\tb", "\ud800", b"\xff", "é" * 33, "x" * 65, b"\x7f", 5):
         with pytest.raises(InvalidArgumentError, match="label"):
             Options(label=bad).core_settings()  # type: ignore[arg-type]
 

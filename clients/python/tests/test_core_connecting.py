@@ -327,12 +327,12 @@ def test_no_common_version() -> None:
     It disconnects without sending a hello frame, and reports the mismatch.
     """
     rig = Rig(endpoints=(A, B)).open()
-    rig.greet(low=5, high=9)
+    rig.greet(low=6, high=9)
     assert rig.output() == b""
     assert rig.connects == [A, B]
     rig.greet(low=1, high=3)
     assert "no common version" in str(rig.opened.error)
-    assert "5 to 9" in str(rig.opened.error)
+    assert "6 to 9" in str(rig.opened.error)
 
 
 def test_fingerprint_pin() -> None:

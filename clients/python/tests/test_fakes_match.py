@@ -87,3 +87,53 @@ def test_a_ticket_cannot_be_entered_twice(server: ServerThread, kind: str) -> No
             assert ticket.remaining > 0
 
     run(main)
+
+
+def test_the_same_limits_are_refused(server: ServerThread, kind: str) -> None:
+    """REQ-ARGS-LIMIT REQ-ARGS-LIMITSET"""
+
+    async def main() -> None:
+        async with block(CLIENTS[kind](server.url)) as client:
+            wrong = [{"limit": 0}, {"limit": 65_535}, {"limit": 2, "shared": True}]
+            calls = [
+                *(
+                    (call, "a", how)
+                    for call in (client.acquire, client.try_acquire)
+                    for how in wrong
+                ),
+                *((client.acquire_set, ["a"], how) for how in ({"limit": 1}, {"shared": True})),
+                (client.inspect, "", {}),
+            ]
+            for call, key, options in calls:
+                with pytest.raises(InvalidArgumentError):
+                    await result(call(key, **options))
+
+    run(main)
+
+
+def test_the_smallest_limit_wins_while_its_ticket_lasts(server: ServerThread, kind: str) -> None:
+    async def main() -> None:
+        async with block(CLIENTS[kind](server.url)) as client:
+
+            async def take(**options: Any) -> Any:
+                return await result(client.try_acquire("k", **options))
+
+            reader = await result(client.acquire("k", shared=True))
+            assert await take() is None
+            second = await result(client.adopt((await take(limit=2)).hand_over()))
+            assert await take(shared=True) is None
+            found = await result(client.inspect("k"))
+            assert (found.holder_count, found.waiter_count, found.paused_for) == (2, 0, 0)
+            assert [(one.token, one.limit) for one in found.holders] == [
+                (reader.token, None),
+                (second.token, 2),
+            ]
+            assert all(one.remaining > 0 and ";python/" in one.label for one in found.holders)
+            await result(second.release())
+            readers = [await take(shared=True) for _ in range(17)]
+            assert await take(limit=18) is None
+            found = await result(client.inspect("k"))
+            assert (found.holder_count, len(found.holders)) == (18, 16)
+            assert not any(ticket.is_lost for ticket in readers)
+
+    run(main)

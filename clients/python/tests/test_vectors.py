@@ -18,6 +18,7 @@ META = {"id", "frame", "dir", "flags", "why", "wire", "error", "layer", "answer"
 INTEGERS = {
     *("version", "client_id", "connection", "request_id", "wait_ms", "lease_ms", "token"),
     *("acquire_id", "echo", "role", "keepalive_s", "waited_ms", "reason", "code"),
+    *("limit", "holders", "waiters", "paused_ms"),
 }
 
 
@@ -44,9 +45,9 @@ def fields_of(stanza: dict[str, str]) -> dict[str, int | bytes | list[bytes]]:
 
 
 def test_files_are_there() -> None:
-    names = {path.name for path in VECTORS.glob("v4-*.vec")}
+    names = {path.name for path in VECTORS.glob("v5-*.vec")}
     assert names == {
-        f"v4-{name}.vec"
+        f"v5-{name}.vec"
         for name in (
             *("client", "client-malformed", "hashes", "preambles", "server", "server-malformed"),
         )
@@ -56,7 +57,7 @@ def test_files_are_there() -> None:
 @pytest.mark.parametrize("direction", ["client", "server"])
 def test_frames(direction: str) -> None:
     """REQ-FRAME-BYTES: every frame is encoded and decoded as its test vector specifies."""
-    seen = stanzas(f"v4-{direction}.vec")
+    seen = stanzas(f"v5-{direction}.vec")
     assert len(seen) > 100
     for stanza in seen:
         wire, fields = bytes.fromhex(stanza["wire"]), fields_of(stanza)
@@ -71,7 +72,7 @@ def test_malformed_frames(direction: str) -> None:
 
     Covers REQ-FRAME-OP and REQ-FRAME-LENGTH.
     """
-    seen = stanzas(f"v4-{direction}-malformed.vec")
+    seen = stanzas(f"v5-{direction}-malformed.vec")
     assert len(seen) > 100
     for stanza in seen:
         with pytest.raises(Malformed) as refusal:
@@ -81,7 +82,7 @@ def test_malformed_frames(direction: str) -> None:
 
 def test_reader_takes_every_server_frame_at_every_split() -> None:
     """REQ-FRAME-SPLIT: frames are decoded correctly no matter where the stream is split."""
-    seen = stanzas("v4-server.vec")
+    seen = stanzas("v5-server.vec")
     batch = b"".join(bytes.fromhex(s["wire"]) for s in seen)
     whole = list(ReplyReader().feed(batch))
     assert [reply[0] for reply in whole] == [bytes.fromhex(s["wire"])[0] for s in seen]
@@ -95,7 +96,7 @@ def test_reader_takes_every_server_frame_at_every_split() -> None:
 
 def test_reader_refuses_illegal_headers_before_the_body() -> None:
     """REQ-FRAME-LENGTH: the reader rejects a bad header without waiting for the body."""
-    headers = [s for s in stanzas("v4-server-malformed.vec") if s["layer"] == "frame"]
+    headers = [s for s in stanzas("v5-server-malformed.vec") if s["layer"] == "frame"]
     assert headers
     for stanza in headers:
         with pytest.raises(Malformed):
@@ -104,7 +105,7 @@ def test_reader_refuses_illegal_headers_before_the_body() -> None:
 
 def test_greetings() -> None:
     """Valid greetings are parsed, and malformed ones are rejected."""
-    for stanza in stanzas("v4-preambles.vec"):
+    for stanza in stanzas("v5-preambles.vec"):
         wire = bytes.fromhex(stanza["wire"])
         if stanza["frame"] != "greeting":
             continue
@@ -124,7 +125,7 @@ def test_greetings() -> None:
 def test_hashes() -> None:
     """REQ-HELLO-MAC REQ-CONN-PROOF REQ-BYTES-NONCE: the hashes match the golden vectors."""
     seen = set()
-    for stanza in stanzas("v4-hashes.vec"):
+    for stanza in stanzas("v5-hashes.vec"):
         given = {
             key: value(key, text)
             for key, text in stanza.items()

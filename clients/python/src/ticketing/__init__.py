@@ -35,7 +35,8 @@ from ticketing.errors import (
 if TYPE_CHECKING:
     from ticketing import sync
     from ticketing._client import Client, connect
-    from ticketing._interfaces import ClientLike, TicketLike
+    from ticketing._inspection import Holder, Inspection
+    from ticketing._interfaces import ClientLike, SharingClientLike, TicketLike
     from ticketing._ticket import Acquisition, Ticket
     from ticketing._tls import TlsOptions
     from ticketing.events import Event
@@ -46,6 +47,9 @@ else:
         Client="ticketing._client:Client",
         ClientLike="ticketing._interfaces:ClientLike",
         Event="ticketing.events:Event",
+        Holder="ticketing._inspection:Holder",
+        Inspection="ticketing._inspection:Inspection",
+        SharingClientLike="ticketing._interfaces:SharingClientLike",
         Ticket="ticketing._ticket:Ticket",
         TicketLike="ticketing._interfaces:TicketLike",
         TlsOptions="ticketing._tls:TlsOptions",
@@ -64,6 +68,8 @@ __all__ = [
     "ConnectionFailedError",
     "Event",
     "HeldError",
+    "Holder",
+    "Inspection",
     "InvalidArgumentError",
     "Key",
     "LostError",
@@ -72,6 +78,7 @@ __all__ = [
     "OverloadedError",
     "ProtocolError",
     "ReplyTimeoutError",
+    "SharingClientLike",
     "Ticket",
     "TicketLike",
     "TicketingError",

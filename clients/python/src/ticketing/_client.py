@@ -7,11 +7,12 @@ import os
 import ssl
 from collections.abc import Callable, Generator, Iterable
 from types import TracebackType
-from typing import Any, NoReturn
+from typing import Any, Literal, NoReturn
 
 from ticketing._clock import now_ns
-from ticketing._core.arguments import Duration, Forever
+from ticketing._core.arguments import Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
+from ticketing._inspection import Inspection, inspection_of
 from ticketing._log import log
 from ticketing._loop_driver import LoopDriver
 from ticketing._options import Options
@@ -136,6 +137,8 @@ class Client:
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Acquisition:
         """Acquire a key: `ticket = await client.acquire("k")` or `async with client.acquire("k")`.
 
@@ -146,6 +149,9 @@ class Client:
           default: the client's `wait_timeout`, or no limit
         - `auto_extend`: whether to renew the lease while you hold the ticket; on by default, but
           off if you set a lease
+        - `limit`: how many holders the ticket tolerates, including itself, from 1 to 65,534;
+          default: 1, an exclusive lock
+        - `shared`: whether to hold the key as a reader, which tolerates any number of holders
 
         Raises WaitTimeoutError if the key isn't acquired within `wait_timeout`, or HeldError if
         `wait_timeout` is 0 and the key isn't free. Raises LostError if the lease had already ended
@@ -158,7 +164,7 @@ class Client:
         If the ticket is lost inside an `async with` block, the block is cancelled, and LostError is
         raised at its end. If the block itself raises an error, you get that error instead.
         """
-        return Acquisition(self._acquire((key,), lease, wait_timeout, auto_extend))
+        return Acquisition(self._acquire((key,), lease, wait_timeout, auto_extend, limit, shared))
 
     def acquire_set(
         self,
@@ -167,17 +173,26 @@ class Client:
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: None = None,
+        shared: Literal[False] = False,
     ) -> Acquisition:
         """Atomically acquire up to 16 distinct keys, and return one ticket for all of them.
 
-        The arguments and errors are the same as for `acquire`. Requests for overlapping sets never
-        deadlock. While this request is waiting, later requests for any of its keys can't overtake
-        it.
+        The arguments and errors are the same as for `acquire`, but a set is always exclusive, so
+        `limit` and `shared` are refused. Requests for overlapping sets never deadlock. While this
+        request is waiting, later requests for any of its keys can't overtake it.
         """
+        check_exclusive(limit, shared)
         return Acquisition(self._acquire(keys, lease, wait_timeout, auto_extend))
 
     async def try_acquire(
-        self, key: Key, *, lease: Duration | None = None, auto_extend: bool | None = None
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Ticket | None:
         """Acquire a key without waiting. Return None if the key isn't free.
 
@@ -185,7 +200,7 @@ class Client:
         that this method never raises WaitTimeoutError.
         """
         try:
-            return await self._acquire((key,), lease, 0, auto_extend)
+            return await self._acquire((key,), lease, 0, auto_extend, limit, shared)
         except HeldError:
             return None
 
@@ -195,10 +210,14 @@ class Client:
         lease: Duration | None,
         wait_timeout: Duration | Forever | None,
         auto_extend: bool | None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Ticket:
         driver = self._driver_here()
         granted = driver.loop.create_future()
-        request = driver.core.acquire(keys, lease, wait_timeout, auto_extend, granted, now_ns())
+        request = driver.core.acquire(
+            keys, lease, wait_timeout, auto_extend, granted, now_ns(), limit, shared
+        )
         driver.after_call(granted)
         try:
             return Ticket(self, driver, await granted)
@@ -225,6 +244,22 @@ class Client:
         driver.after_call(adopted)
         try:
             return Ticket(self, driver, await adopted)
+        except (asyncio.CancelledError, GeneratorExit):
+            driver.abandon(request)
+            raise
+
+    async def inspect(self, key: Key) -> Inspection:
+        """Return who holds a key, and how many wait for it.
+
+        Raise InvalidArgumentError if the key is invalid or the server is too old. Other possible
+        errors are ReplyTimeoutError, AuthError and ClosedError.
+        """
+        driver = self._driver_here()
+        answered = driver.loop.create_future()
+        request = driver.core.inspect(key, answered, now_ns())
+        driver.after_call(answered)
+        try:
+            return inspection_of(*await answered)
         except (asyncio.CancelledError, GeneratorExit):
             driver.abandon(request)
             raise
@@ -272,7 +307,7 @@ def connect(
       default: TICKETING_URL, or `ticketing://127.0.0.1:5225`
     - `secret`: the secret that the clients and the server share; default: TICKETING_SECRET, the
       first secret in TICKETING_SECRET_FILE, or no secret
-    - `name`: the client's name in the server's logs; default: TICKETING_NAME, or `host:pid`
+    - `name`: the client's name in logs and `inspect`; default: TICKETING_NAME, or `host:pid`
     - `key_prefix`: a prefix for every key that the client sends; `ticket.key` doesn't include it
     - `lease`, `wait_timeout`, `auto_extend`: the defaults for `acquire`
     - `tls`: an ssl.SSLContext or TlsOptions, for a `ticketings://` URL

@@ -12,6 +12,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from ticketing._core.arguments import Duration, Forever
 from ticketing._core.keys import Key
+from ticketing._inspection import Inspection
 from ticketing.errors import LostReason
 
 
@@ -81,6 +82,32 @@ class ClientLike(Protocol):
 
 
 @runtime_checkable
+class SharingClientLike(ClientLike, Protocol):
+    """The client interface with `limit`, `shared` and `inspect`."""
+
+    def acquire(
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        wait_timeout: Duration | Forever | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
+    ) -> AcquisitionLike: ...
+    async def try_acquire(
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
+    ) -> TicketLike | None: ...
+    async def inspect(self, key: Key) -> Inspection: ...
+
+
+@runtime_checkable
 class SyncTicketLike(Protocol):
     """The blocking ticket interface, exported as `ticketing.sync.TicketLike`."""
 
@@ -137,3 +164,29 @@ class SyncClientLike(Protocol):
     ) -> SyncTicketLike: ...
     def ping(self) -> None: ...
     def close(self) -> None: ...
+
+
+@runtime_checkable
+class SyncSharingClientLike(SyncClientLike, Protocol):
+    """The blocking interface with limits and `inspect`: `ticketing.sync.SharingClientLike`."""
+
+    def acquire(
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        wait_timeout: Duration | Forever | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
+    ) -> SyncTicketLike: ...
+    def try_acquire(
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
+    ) -> SyncTicketLike | None: ...
+    def inspect(self, key: Key) -> Inspection: ...

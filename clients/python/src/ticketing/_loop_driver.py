@@ -190,8 +190,12 @@ class LoopDriver(Driver):
     # Effects
 
     def _settled(self, effect: Settled) -> None:
-        Driver._settled(self, effect)
-        self._waiters.discard(effect.waiter)
+        waiter = effect.waiter
+        if effect.error is None and not waiter.done():
+            waiter.set_result(effect.value)  # the usual case, without the cost of another call
+        else:
+            Driver._settled(self, effect)
+        self._waiters.discard(waiter)
 
     def _dial(self, effect: Connect) -> None:
         self._connecting = self.loop.create_task(self._open(effect))

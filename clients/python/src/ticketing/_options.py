@@ -76,7 +76,10 @@ class Options(NamedTuple):
 
     def after_fork(self, settings: CoreSettings) -> CoreSettings:
         """Return the settings with a new identity, even if the program set the old one."""
-        return settings._replace(client_id=_random_id(), seed=os.urandom(16), label=self._label())
+        label, old_label = self._labels()
+        return settings._replace(
+            client_id=_random_id(), seed=os.urandom(16), label=label, old_label=old_label
+        )
 
     def core_settings(self) -> CoreSettings:
         """Validate the options and return the core settings.
@@ -99,11 +102,13 @@ class Options(NamedTuple):
             raise InvalidArgumentError(
                 "connect_for has no effect on a lazy client: limit its calls with wait_timeout"
             )
+        label, old_label = self._labels()
         return CoreSettings(
             endpoints=self.target().endpoints,
             client_id=_random_id() if self.client_id is None else self._checked_client_id(),
             seed=os.urandom(16) if self.seed is None else self._checked_seed(),
-            label=self._label(),
+            label=label,
+            old_label=old_label,
             secret=self._secret(),
             fingerprint=self._fingerprint(),
             key_prefix=arguments.wire_prefix(self.key_prefix),
@@ -140,11 +145,12 @@ class Options(NamedTuple):
             raise InvalidArgumentError("seed must be 16 bytes")
         return self.seed
 
-    def _label(self) -> bytes:
+    def _labels(self) -> tuple[bytes, bytes]:
         if self.label is not None:
-            return arguments.check_label(self.label)
+            return arguments.check_label(self.label), b""
         name = self.name if self.name is not None else variable("TICKETING_NAME")
-        return arguments.make_label(name or f"{_socket.gethostname()}:{os.getpid()}", __version__)
+        name = name or f"{_socket.gethostname()}:{os.getpid()}"
+        return arguments.make_label(name, __version__), arguments.make_old_label(name, __version__)
 
     def _fingerprint(self) -> bytes | None:
         pinned = self.fingerprint

@@ -62,7 +62,7 @@ class AuthError(TicketingError):
 
 
 class InvalidArgumentError(TicketingError, ValueError):
-    """An argument is invalid, or the lease is longer than the server allows."""
+    """An argument is invalid, the lease is too long for the server, or the server is too old."""
 
     kind: ClassVar[str] = "invalid_argument"
 
@@ -117,8 +117,8 @@ class ConnectionFailedError(TicketingError, ConnectionError):
 class ReplyTimeoutError(ConnectionFailedError, TimeoutError):
     """The server didn't answer a call within `reply_timeout`.
 
-    This limit applies to `try_acquire`, `extend`, `adopt` and `ping`. It also applies to `acquire`
-    if `wait_timeout` is 0.
+    This limit applies to `try_acquire`, `extend`, `adopt`, `inspect` and `ping`. It also applies to
+    `acquire` if `wait_timeout` is 0.
     """
 
 

@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from typing import Any
 
 from opentelemetry import trace
 
-from ticketing._core.arguments import Duration, Forever
+from ticketing._core.arguments import Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
 from ticketing._interfaces import ClientLike, SyncClientLike, SyncTicketLike, TicketLike
 from ticketing._options import __version__
@@ -30,6 +31,8 @@ async def acquire(
     lease: Duration | None = None,
     wait_timeout: Duration | Forever | None = None,
     auto_extend: bool | None = None,
+    limit: int | None = None,
+    shared: bool = False,
 ) -> AsyncIterator[TicketLike]:
     """Acquire one or more keys for an `async with` block, with tracing.
 
@@ -37,9 +40,10 @@ async def acquire(
     and errors are the same as for `client.acquire` and `client.acquire_set`.
     """
     with _span("acquire", keys, trace.SpanKind.CLIENT) as span:
+        sharing = _sharing(keys, limit, shared)
         if len(keys) == 1:
             ticket = await client.acquire(
-                keys[0], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend
+                keys[0], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend, **sharing
             )
         else:
             ticket = await client.acquire_set(
@@ -59,12 +63,15 @@ def acquire_sync(
     lease: Duration | None = None,
     wait_timeout: Duration | Forever | None = None,
     auto_extend: bool | None = None,
+    limit: int | None = None,
+    shared: bool = False,
 ) -> Iterator[SyncTicketLike]:
     """Like `acquire`, but for a blocking client and a `with` block."""
     with _span("acquire", keys, trace.SpanKind.CLIENT) as span:
+        sharing = _sharing(keys, limit, shared)
         if len(keys) == 1:
             ticket = client.acquire(
-                keys[0], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend
+                keys[0], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend, **sharing
             )
         else:
             ticket = client.acquire_set(
@@ -74,6 +81,13 @@ def acquire_sync(
     with _span("hold", keys, trace.SpanKind.INTERNAL) as span, ticket:
         span.set_attribute("ticketing.token", ticket.token)
         yield ticket
+
+
+def _sharing(keys: tuple[Key, ...], limit: int | None, shared: bool) -> dict[str, Any]:
+    """Return the options to pass on. A plain `ClientLike` doesn't accept them, even as defaults."""
+    if len(keys) != 1:
+        check_exclusive(limit, shared)
+    return {} if limit is None and shared is False else {"limit": limit, "shared": shared}
 
 
 @contextmanager

@@ -20,10 +20,11 @@ import os
 import weakref
 from collections.abc import Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Literal
 
+import ticketing
 from ticketing._clock import now_ns
-from ticketing._core.arguments import FOREVER, Duration, Forever
+from ticketing._core.arguments import FOREVER, Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
 from ticketing._driver import Driver
 from ticketing._host import current_owner
@@ -34,12 +35,22 @@ from ticketing._sync_ticket import Ticket
 from ticketing._wire import constants_gen as c
 from ticketing.errors import ClosedError, HeldError
 
-__all__ = ["FOREVER", "Client", "ClientLike", "Ticket", "TicketLike", "TlsOptions", "connect"]
+__all__ = [
+    "FOREVER",
+    "Client",
+    "ClientLike",
+    "SharingClientLike",
+    "Ticket",
+    "TicketLike",
+    "TlsOptions",
+    "connect",
+]
 
 if TYPE_CHECKING:
     import ssl
 
     from ticketing._interfaces import SyncClientLike as ClientLike
+    from ticketing._interfaces import SyncSharingClientLike as SharingClientLike
     from ticketing._interfaces import SyncTicketLike as TicketLike
     from ticketing._options import OnEvent
     from ticketing._tls import TlsOptions
@@ -47,6 +58,7 @@ else:
     __getattr__, __dir__ = on_demand(
         globals(),
         ClientLike="ticketing._interfaces:SyncClientLike",
+        SharingClientLike="ticketing._interfaces:SyncSharingClientLike",
         TicketLike="ticketing._interfaces:SyncTicketLike",
         TlsOptions="ticketing._tls:TlsOptions",
     )
@@ -140,6 +152,8 @@ class Client:
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Ticket:
         """Acquire a key: `with client.acquire("k") as ticket:` or `ticket = client.acquire("k")`.
 
@@ -150,6 +164,9 @@ class Client:
           default: the client's `wait_timeout`, or no limit
         - `auto_extend`: whether to renew the lease while you hold the ticket; on by default, but
           off if you set a lease
+        - `limit`: how many holders the ticket tolerates, including itself, from 1 to 65,534;
+          default: 1, an exclusive lock
+        - `shared`: whether to hold the key as a reader, which tolerates any number of holders
 
         Raise WaitTimeoutError if the key isn't acquired within `wait_timeout`, or HeldError if
         `wait_timeout` is 0 and the key isn't free. Raise LostError if the lease had already expired
@@ -162,7 +179,7 @@ class Client:
         If the ticket is lost inside a `with` block, LostError is raised at the end of the block. If
         the block itself raises an error, you get that error instead.
         """
-        return self._acquire((key,), lease, wait_timeout, auto_extend)
+        return self._acquire((key,), lease, wait_timeout, auto_extend, limit, shared)
 
     def acquire_set(
         self,
@@ -171,19 +188,28 @@ class Client:
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: None = None,
+        shared: Literal[False] = False,
     ) -> Ticket:
         """Atomically acquire up to 16 distinct keys, and return one ticket for all of them.
 
-        The arguments and errors are the same as for `acquire`. Requests for overlapping sets never
-        deadlock. While this request is waiting, later requests for any of its keys can't overtake
-        it.
+        The arguments and errors are the same as for `acquire`, but a set is always exclusive, so
+        `limit` and `shared` are refused. Requests for overlapping sets never deadlock. While this
+        request is waiting, later requests for any of its keys can't overtake it.
         """
+        check_exclusive(limit, shared)
         if not isinstance(keys, str | bytes) and isinstance(keys, Iterable):
             keys = tuple(keys)  # use the caller's iterator on the caller's thread
         return self._acquire(keys, lease, wait_timeout, auto_extend)
 
     def try_acquire(
-        self, key: Key, *, lease: Duration | None = None, auto_extend: bool | None = None
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Ticket | None:
         """Acquire a key without waiting. Return None if the key isn't free.
 
@@ -191,7 +217,7 @@ class Client:
         that this method never raises WaitTimeoutError.
         """
         try:
-            return self._acquire((key,), lease, 0, auto_extend)
+            return self._acquire((key,), lease, 0, auto_extend, limit, shared)
         except HeldError:
             return None
 
@@ -201,9 +227,13 @@ class Client:
         lease: Duration | None,
         wait_timeout: Duration | Forever | None,
         auto_extend: bool | None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Ticket:
         def start(driver: Driver, order: Order) -> Undo:
-            request = driver.core.acquire(keys, lease, wait_timeout, auto_extend, order, now_ns())
+            request = driver.core.acquire(
+                keys, lease, wait_timeout, auto_extend, order, now_ns(), limit, shared
+            )
             return lambda: driver.core.abandon(request, now_ns())
 
         return self._ticket_of(start)
@@ -230,6 +260,21 @@ class Client:
             return lambda: driver.core.abandon(request, now_ns())
 
         return self._ticket_of(start)
+
+    def inspect(self, key: Key) -> ticketing.Inspection:
+        """Return who holds a key, and how many wait for it.
+
+        Raise InvalidArgumentError if the key is invalid or the server is too old. Other possible
+        errors are ReplyTimeoutError, AuthError and ClosedError.
+        """
+        from ticketing._inspection import inspection_of
+
+        def start(driver: Driver, order: Order) -> Undo:
+            request = driver.core.inspect(key, order, now_ns())
+            return lambda: driver.core.abandon(request, now_ns())
+
+        fields: tuple[Any, ...] = self._runner_here().call(start)
+        return inspection_of(*fields)
 
     def ping(self) -> None:
         """Check that the server responds.

@@ -10,16 +10,19 @@ import threading
 from collections.abc import Iterable
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, Literal, Self, TypeVar
 
 from ticketing._clock import monotonic
 from ticketing._core.arguments import (
     Duration,
     Forever,
+    check_exclusive,
     check_flag,
     duration_ns,
     format_reference,
+    holder_limit,
     lease_ms,
+    make_label,
     parse_reference,
     shown_key,
     wait_ms,
@@ -27,7 +30,10 @@ from ticketing._core.arguments import (
     wire_set,
 )
 from ticketing._core.keys import Key
+from ticketing._inspection import Inspection, inspection_of
+from ticketing._options import __version__
 from ticketing._ticket import Acquisition, Ticket
+from ticketing._wire import constants_gen as c
 from ticketing.errors import (
     ClosedError,
     HeldError,
@@ -38,6 +44,8 @@ from ticketing.errors import (
 )
 
 __all__ = ["FakeClient", "FakeSyncClient", "FakeSyncTicket", "FakeTicket"]
+
+_LABEL = make_label("fake", __version__).decode()
 
 
 def _check_lease(lease: Duration | None, auto_extend: bool | None = None) -> None:
@@ -57,6 +65,7 @@ class _Fake:
         self.lease = 86_400.0
         self.lost_reason: LostReason | None = None
         self._awaits_adoption = False
+        self._limit = 1
         self._entered = False
         self._reference = format_reference(token, wire_key(self.key))
 
@@ -208,43 +217,60 @@ class _FakeClient(Generic[_TicketT]):
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._tickets: dict[bytes, _TicketT] = {}  # the latest ticket for each key, held or not
+        self._tickets: dict[bytes, list[_TicketT]] = {}  # oldest first, and some may have ended
         self._last_token = 0
         self._is_closed = False
 
     def lose(self, key: Key) -> None:
-        """Revoke the key's current ticket, if any, as if an operator had released it."""
+        """Revoke all of the key's tickets, as if an operator had released them."""
         with self._lock:
-            if ticket := self._tickets.get(wire_key(key)):
+            for ticket in self._holders(wire_key(key)):
                 ticket._awaits_adoption = False
                 ticket.lose()
 
-    def _acquire(self, keys: Iterable[Key], wait_timeout: Duration | Forever | None) -> _TicketT:
+    def _holders(self, key: bytes) -> list[_TicketT]:
+        return [one for one in self._tickets.get(key, ()) if one.remaining or one._awaits_adoption]
+
+    def _acquire(
+        self, keys: Iterable[Key], wait_timeout: Duration | Forever | None, limit: int = 1
+    ) -> _TicketT:
         wire_keys, shown_keys = wire_set(keys)
         is_try = wait_timeout is not None and wait_ms(wait_timeout) == 0
         with self._lock:
             self._check_open()
             for key in wire_keys:
-                holder = self._tickets.get(key)
-                if holder and (holder.remaining or holder._awaits_adoption):
+                holders = self._holders(key)
+                least = min([limit, *(holder._limit for holder in holders)])
+                if least != c.HOLDER_LIMIT_SHARED and len(holders) >= least:
                     raise (HeldError if is_try else WaitTimeoutError)(f"{shown_key(key)!r} is held")
             self._last_token += 1
             ticket = self._ticket_type(self._last_token, *shown_keys)
-            self._tickets |= dict.fromkeys(wire_keys, ticket)
+            ticket._limit = limit
+            self._tickets |= {key: [*self._holders(key), ticket] for key in wire_keys}
             return ticket
 
     def _adopt(self, reference: str) -> _TicketT:
         token, key = parse_reference(reference)
         with self._lock:
             self._check_open()
-            previous = self._tickets.get(key)
-            if previous is None or previous.token != token or not previous._awaits_adoption:
+            previous = next((one for one in self._holders(key) if one.token == token), None)
+            if previous is None or not previous._awaits_adoption:
                 raise NotHeldError(f"no ticket is waiting to be adopted as {reference}")
             ticket = self._ticket_type(token, shown_key(key))
-            self._tickets |= {
-                k: ticket for k, holder in self._tickets.items() if holder is previous
-            }
+            ticket._limit = previous._limit
+            for tickets in self._tickets.values():
+                tickets[:] = [ticket if one is previous else one for one in tickets]
             return ticket
+
+    def _inspect(self, key: Key) -> Inspection:
+        with self._lock:
+            holders = self._holders(wire_key(key))
+            self._check_open()
+        oldest = [
+            (one.token, one._limit, round(one.lease * 1000), _LABEL)
+            for one in holders[: c.INSPECT_HOLDERS_MAX]
+        ]
+        return inspection_of(len(holders), 0, 0, oldest)
 
     def _check_open(self) -> None:
         if self._is_closed:
@@ -253,8 +279,9 @@ class _FakeClient(Generic[_TicketT]):
     def _close(self) -> None:
         with self._lock:
             self._is_closed = True
-            for ticket in self._tickets.values():
-                ticket.lose(LostReason.CLOSED)
+            for tickets in self._tickets.values():
+                for ticket in tickets:
+                    ticket.lose(LostReason.CLOSED)
 
 
 class _FakeAcquisition(Acquisition):
@@ -279,11 +306,16 @@ class FakeClient(_FakeClient[FakeTicket]):
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Acquisition:
         """Acquire a key. Raise WaitTimeoutError immediately if it is held."""
-        return self.acquire_set(
-            [key], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend
-        )
+
+        async def acquire() -> Any:  # a FakeTicket has all the public members of a Ticket
+            _check_lease(lease, auto_extend)
+            return self._acquire([key], wait_timeout, holder_limit(limit, shared))
+
+        return _FakeAcquisition(acquire())
 
     def acquire_set(
         self,
@@ -292,25 +324,34 @@ class FakeClient(_FakeClient[FakeTicket]):
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: None = None,
+        shared: Literal[False] = False,
     ) -> Acquisition:
         """Acquire several keys, and return one ticket for all of them.
 
         Raise WaitTimeoutError immediately if any of the keys is already held.
         """
+        check_exclusive(limit, shared)
 
-        async def acquire() -> Any:  # a FakeTicket has all the public members of a Ticket
+        async def acquire() -> Any:
             _check_lease(lease, auto_extend)
             return self._acquire(keys, wait_timeout)
 
         return _FakeAcquisition(acquire())
 
     async def try_acquire(
-        self, key: Key, *, lease: Duration | None = None, auto_extend: bool | None = None
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> FakeTicket | None:
         """Acquire a key, or return None if it is held."""
         _check_lease(lease, auto_extend)
         with suppress(HeldError):
-            return self._acquire([key], 0)
+            return self._acquire([key], 0, holder_limit(limit, shared))
         return None
 
     async def adopt(
@@ -322,6 +363,10 @@ class FakeClient(_FakeClient[FakeTicket]):
         """
         _check_lease(lease, auto_extend)
         return self._adopt(reference)
+
+    async def inspect(self, key: Key) -> Inspection:
+        """Return who holds a key. Every holder has the name `fake`, and nobody waits."""
+        return self._inspect(key)
 
     async def ping(self) -> None:
         """Simulate a ping. Raise ClosedError if the client is closed."""
@@ -350,11 +395,12 @@ class FakeSyncClient(_FakeClient[FakeSyncTicket]):
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> FakeSyncTicket:
         """Acquire a key. Raise WaitTimeoutError immediately if it is held."""
-        return self.acquire_set(
-            [key], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend
-        )
+        _check_lease(lease, auto_extend)
+        return self._acquire([key], wait_timeout, holder_limit(limit, shared))
 
     def acquire_set(
         self,
@@ -363,21 +409,30 @@ class FakeSyncClient(_FakeClient[FakeSyncTicket]):
         lease: Duration | None = None,
         wait_timeout: Duration | Forever | None = None,
         auto_extend: bool | None = None,
+        limit: None = None,
+        shared: Literal[False] = False,
     ) -> FakeSyncTicket:
         """Acquire several keys, and return one ticket for all of them.
 
         Raise WaitTimeoutError immediately if any of the keys is already held.
         """
+        check_exclusive(limit, shared)
         _check_lease(lease, auto_extend)
         return self._acquire(keys, wait_timeout)
 
     def try_acquire(
-        self, key: Key, *, lease: Duration | None = None, auto_extend: bool | None = None
+        self,
+        key: Key,
+        *,
+        lease: Duration | None = None,
+        auto_extend: bool | None = None,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> FakeSyncTicket | None:
         """Acquire a key, or return None if it is held."""
         _check_lease(lease, auto_extend)
         with suppress(HeldError):
-            return self._acquire([key], 0)
+            return self._acquire([key], 0, holder_limit(limit, shared))
         return None
 
     def adopt(
@@ -389,6 +444,10 @@ class FakeSyncClient(_FakeClient[FakeSyncTicket]):
         """
         _check_lease(lease, auto_extend)
         return self._adopt(reference)
+
+    def inspect(self, key: Key) -> Inspection:
+        """Return who holds a key. Every holder has the name `fake`, and nobody waits."""
+        return self._inspect(key)
 
     def ping(self) -> None:
         """Simulate a ping. Raise ClosedError if the client is closed."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
 from ticketing._core.keys import Key
 from ticketing._wire import constants_gen as c
+from ticketing._wire.frames import Malformed, decode_label, is_control
 from ticketing.errors import InvalidArgumentError
 
 if TYPE_CHECKING:
@@ -185,6 +186,32 @@ def check_flag(name: str, value: bool | None) -> bool | None:
     return value
 
 
+def holder_limit(limit: int | None, shared: bool) -> int:
+    """Return how many holders a ticket tolerates, as the protocol writes it.
+
+    Raise InvalidArgumentError if the options are invalid.
+    """
+    if check_flag("shared", shared):
+        if limit is not None:
+            raise InvalidArgumentError("limit and shared=True exclude each other: pass only one")
+        return c.HOLDER_LIMIT_SHARED
+    if limit is None:
+        return 1
+    if type(limit) is bool or not isinstance(limit, int) or not 1 <= limit <= c.HOLDER_LIMIT_MAX:
+        raise InvalidArgumentError(
+            f"limit must be a whole number from 1 to {c.HOLDER_LIMIT_MAX} (got {_shown(limit)})"
+        )
+    return limit
+
+
+def check_exclusive(limit: int | None, shared: bool) -> None:
+    """Raise InvalidArgumentError if a call for a set has a limit or is shared."""
+    if limit is not None or check_flag("shared", shared):
+        raise InvalidArgumentError(
+            "a set is always exclusive: limit and shared work only with acquire and try_acquire"
+        )
+
+
 _REFERENCE = r"([0-9]{1,20}):((?:[A-Za-z0-9\-._~]|%[0-9A-Fa-f]{2})+)"
 _UNRESERVED = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 
@@ -224,28 +251,40 @@ def shown_key(key: bytes) -> Key:
 def make_label(name: str, version: str) -> bytes:
     """Return the client's label, such as `web-1:4711;python/0.1.0`.
 
-    Spaces and special characters in the name are replaced by `_`, and long names are truncated.
+    Control characters and surrogates in the name are replaced by `_`, and long names are truncated.
     """
     if not isinstance(name, str):
         raise InvalidArgumentError(f"name must be a string (got {name!r})")
+    tail = f";python/{version}".encode()
+    clean = "".join("_" if is_control(ch) or "\ud800" <= ch <= "\udfff" else ch for ch in name)
+    start = clean.encode()[: c.LABEL_BYTES_MAX - len(tail)]
+    return start.decode(errors="ignore").encode() + tail
+
+
+def make_old_label(name: str, version: str) -> bytes:
+    """Return the label for a version 4 hello, which allows only printable ASCII without spaces."""
     tail = f";python/{version}"
     clean = "".join(char if 0x21 <= ord(char) <= 0x7E else "_" for char in name)
     return (clean[: c.LABEL_BYTES_MAX - len(tail)] + tail).encode("ascii")
 
 
+def ascii_label(label: bytes) -> bytes:
+    """Return a label with `_` for each byte that a version 4 hello doesn't allow."""
+    return bytes(byte if 0x21 <= byte <= 0x7E else ord("_") for byte in label)
+
+
 def check_label(label: str | bytes) -> bytes:
     """Validate an explicit label and return it as bytes. Only tests set the label directly."""
-    data = label.encode("utf-8", "replace") if isinstance(label, str) else label
-    if not (
-        isinstance(data, bytes)
-        and c.LABEL_BYTES_MIN <= len(data) <= c.LABEL_BYTES_MAX
-        and all(0x21 <= byte <= 0x7E for byte in data)
-    ):
-        raise InvalidArgumentError(
-            f"label is {label!r}: it must be {c.LABEL_BYTES_MIN} to {c.LABEL_BYTES_MAX}"
-            " bytes of printable ASCII without spaces"
-        )
-    return data
+    data = label.encode("utf-8", "surrogatepass") if isinstance(label, str) else label
+    try:
+        if isinstance(data, bytes) and decode_label(data):
+            return data
+    except Malformed:
+        pass
+    raise InvalidArgumentError(
+        f"label is {label!r}: it must be {c.LABEL_BYTES_MIN} to {c.LABEL_BYTES_MAX}"
+        " bytes of UTF-8 without control characters"
+    )
 
 
 def check_secret(secret: str | bytes) -> bytes:

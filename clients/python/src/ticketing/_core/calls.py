@@ -1,4 +1,4 @@
-"""Creates the requests for `acquire`, `extend`, `adopt` and `ping` calls."""
+"""Creates the requests for `acquire`, `extend`, `adopt`, `inspect` and `ping` calls."""
 
 from __future__ import annotations
 
@@ -17,13 +17,20 @@ from ticketing._core.requests import RequestTable
 from ticketing._core.settings import CoreSettings
 from ticketing._core.tickets import TicketDesk
 from ticketing._wire import constants_gen as c
-from ticketing._wire.frames import acquire_frame, acquire_set_frame, extend_frame, ping_frame
+from ticketing._wire.frames import (
+    acquire_frame,
+    acquire_limited_frame,
+    acquire_set_frame,
+    extend_frame,
+    inspect_frame,
+    ping_frame,
+)
 
 
 class Calls:
     """Validates call arguments and builds requests.
 
-    A call that fails with InvalidArgumentError or ClosedError doesn't consume a request id.
+    A call that raises InvalidArgumentError or ClosedError doesn't consume a request id.
     """
 
     def __init__(
@@ -52,10 +59,12 @@ class Calls:
         auto_extend: bool | None,
         waiter: Any,
         now_ns: int,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Request:
         """Start acquiring one or more keys, and return the request.
 
-        On success, `waiter` receives a HeldTicket.
+        `limit` and `shared` need a single key. On success, `waiter` receives a HeldTicket.
         """
         settings = self._settings
         request = Request(c.OP_ACQUIRE, waiter, now_ns)
@@ -64,8 +73,17 @@ class Calls:
         request.wait_ms = settings.wait_ms
         if wait_timeout is not None:
             request.wait_ms = arguments.wait_ms(wait_timeout)
+        limit = 1 if limit is None and shared is False else arguments.holder_limit(limit, shared)
         self._ending.check_open()
         request.id = self._requests.take_id()
+        if limit > 1:
+            (key,) = request.keys
+            request.op = c.OP_ACQUIRE_LIMITED
+            request.frame = acquire_limited_frame(
+                request.id, request.wait_ms, request.lease_ms, limit, key
+            )
+            self._set_wait_bounds(request)
+            return self._issue_since_version_5(request, now_ns)
         if len(request.keys) == 1:
             request.frame = acquire_frame(
                 request.id, request.wait_ms, request.lease_ms, request.keys[0]
@@ -147,6 +165,26 @@ class Calls:
         request.frame = ping_frame(request.id)
         self._set_reply_bound(request)
         self._requests.issue(request, now_ns)
+        return request
+
+    def inspect(self, key: Key, waiter: Any, now_ns: int) -> Request:
+        """Ask who holds a key, and return the request.
+
+        On success, `waiter` receives the two counts, the pause and the list of `WireHolder`.
+        """
+        sent_key = arguments.wire_key(key, self._settings.key_prefix)
+        self._ending.check_open()
+        request = Request(c.OP_INSPECT, waiter, now_ns)
+        request.id = self._requests.take_id()
+        request.frame = inspect_frame(request.id, sent_key)
+        self._set_reply_bound(request)
+        return self._issue_since_version_5(request, now_ns)
+
+    def _issue_since_version_5(self, request: Request, now_ns: int) -> Request:
+        if self._requests.link.is_too_old:
+            self._ending.fail_as_too_new(request, now_ns)
+        else:
+            self._requests.issue(request, now_ns)
         return request
 
     def _set_reply_bound(self, request: Request) -> None:

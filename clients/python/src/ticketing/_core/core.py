@@ -20,7 +20,7 @@ from ticketing._core.handshake import said
 from ticketing._core.link import Link, LinkDown, LinkReady, LinkRefused, LinkState, News
 from ticketing._core.opening import Opening
 from ticketing._core.outbox import Outbox
-from ticketing._core.records import ACQUIRES, HeldTicket, Request
+from ticketing._core.records import ACQUIRES, SINCE_VERSION_5, HeldTicket, Request
 from ticketing._core.replies import ReplyReading
 from ticketing._core.requests import RequestTable
 from ticketing._core.settings import CoreSettings
@@ -63,6 +63,7 @@ class ClientCore:
         self.acquire = calls.acquire
         self.extend = calls.extend
         self.adopt = calls.adopt
+        self.inspect = calls.inspect
         self.ping = calls.ping
         self.release = tickets.release
         self.hand_over = extending.hand_over
@@ -195,6 +196,10 @@ class ClientCore:
             self.effects.append(Notify(Connected(address)))
         self._opening.settle()
         self._requests.queue_again(now_ns)
+        if self._link.is_too_old:  # the outbox skips requests that have failed
+            for request in list(self._requests.unanswered.values()):
+                if request.op in SINCE_VERSION_5:
+                    self._ending.fail_as_too_new(request, now_ns)
         self._extending.queue_after_reconnect(now_ns)
 
     def _down(self, reason: str, now_ns: int) -> None:

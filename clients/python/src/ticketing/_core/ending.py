@@ -25,6 +25,7 @@ from ticketing._wire import constants_gen as c
 from ticketing._wire.frames import cancel_frame
 from ticketing.errors import (
     ClosedError,
+    InvalidArgumentError,
     LostReason,
     ReplyTimeoutError,
     TicketingError,
@@ -68,7 +69,7 @@ class Ending:
         self._closing: list[Any] = []
 
     def abandon(self, request: Request, now_ns: int) -> None:
-        """Handle a cancelled `acquire`, `extend`, `adopt` or `ping` call."""
+        """Handle a cancelled `acquire`, `extend`, `adopt`, `inspect` or `ping` call."""
         request.waiter = None
         ticket = request.ticket
         if ticket is not None and (request.op in ACQUIRES or request.purpose is Purpose.ADOPT):
@@ -98,6 +99,15 @@ class Ending:
             elif request.op in ACQUIRES and request.sendings:
                 self.send_cancel(request, now_ns)
 
+    def fail_as_too_new(self, request: Request, now_ns: int) -> None:
+        """Fail a request that the connection's protocol version doesn't have."""
+        what = "inspect" if request.op == c.OP_INSPECT else "a limit or a shared lock"
+        error = InvalidArgumentError(
+            f"the server is too old: {self._link.address} speaks protocol version"
+            f" {c.PROTOCOL_VERSION_MIN}, and {what} needs version 5"
+        )
+        self._give_up(request, error, now_ns)
+
     def send_cancel(self, acquire: Request, now_ns: int) -> None:
         """Cancel an acquire request on the server, even if it has already been granted."""
         request = Request(c.OP_CANCEL, None, now_ns)
@@ -125,7 +135,7 @@ class Ending:
         if request.warn_ns is not None and now_ns >= request.warn_ns:
             waited_s = (now_ns - request.called_ns) / NS_PER_S
             text = f"still waiting for {name_of(request)} after {waited_s:.0f} s"
-            if self._tickets.held_since(request.keys, request.called_ns):
+            if self._tickets.held_since(request.keys, request.called_ns, now_ns):
                 text += ", which this client holds itself (locks are not reentrant)"
             self._effects.append(Log("warning", text))
             request.warn_ns = None

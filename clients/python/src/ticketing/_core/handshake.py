@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ticketing._core.arguments import sanitised
+from ticketing._core.arguments import ascii_label, sanitised
 from ticketing._core.settings import CoreSettings
 from ticketing._core.urls import Endpoint, parse_address
 from ticketing._wire import constants_gen as c
@@ -26,6 +26,8 @@ class Handshake:
         self._hellos = 0
         self._greeting = b""
         self._nonce = b""
+        self.version = 0
+        """The protocol version of the latest hello."""
 
     def begin(self) -> None:
         """Prepare for the handshake on a new connection."""
@@ -36,7 +38,7 @@ class Handshake:
 
         Return the hello frame and any bytes received after the greeting. Both are empty until the
         greeting is complete. Raise Malformed if the greeting is invalid, or ProtocolError if the
-        server doesn't support this client's protocol version.
+        server supports none of this client's protocol versions.
         """
         missing = c.GREETING_BYTES - len(self._greeting)
         self._greeting += data[:missing]
@@ -51,18 +53,18 @@ class Handshake:
         if not greeting.speaks_our_version:
             raise ProtocolError(
                 f"no common version: the server speaks {greeting.min_version} to"
-                f" {greeting.max_version}, this client {c.PROTOCOL_VERSION}"
+                f" {greeting.max_version}, this client {c.PROTOCOL_VERSION_MIN} to"
+                f" {c.PROTOCOL_VERSION}"
             )
         self._hellos += 1
         settings = self._settings
         self._nonce = client_nonce(settings.seed, self._hellos)
+        self.version = greeting.version
+        label = settings.label
+        if self.version == c.PROTOCOL_VERSION_MIN:
+            label = settings.old_label or ascii_label(label)
         hello = hello_frame(
-            settings.secret,
-            self._greeting,
-            settings.client_id,
-            self._hellos,
-            self._nonce,
-            settings.label,
+            settings.secret, greeting, settings.client_id, self._hellos, self._nonce, label
         )
         return hello, data[missing:]
 

@@ -121,6 +121,11 @@ class Link:
         """The current server's address, or "" if the connection isn't ready."""
         return str(self.endpoint) if self.ready else ""
 
+    @property
+    def is_too_old(self) -> bool:
+        """Whether the connection is ready, but speaks a version without limits and `inspect`."""
+        return self.ready and self._handshake.version == c.PROTOCOL_VERSION_MIN
+
     # Called by the core
 
     def start(self, now_ns: int) -> None:

@@ -9,7 +9,8 @@ from ticketing._core.keys import Key
 from ticketing._wire import constants_gen as c
 from ticketing.errors import LostReason, TicketingError
 
-ACQUIRES = frozenset((c.OP_ACQUIRE, c.OP_ACQUIRE_SET))
+ACQUIRES = frozenset((c.OP_ACQUIRE, c.OP_ACQUIRE_SET, c.OP_ACQUIRE_LIMITED))
+SINCE_VERSION_5 = frozenset((c.OP_ACQUIRE_LIMITED, c.OP_INSPECT))
 ALWAYS_RESENT = frozenset((c.OP_RELEASE, c.OP_CANCEL))
 
 

@@ -13,7 +13,7 @@ from ticketing._core.requests import RequestTable
 from ticketing._core.settings import CoreSettings
 from ticketing._core.tickets import TicketDesk, name_of
 from ticketing._wire import constants_gen as c
-from ticketing._wire.frames import Malformed, Reply
+from ticketing._wire.frames import Malformed, Reply, decode_holders
 from ticketing.errors import (
     AuthError,
     HeldError,
@@ -31,7 +31,8 @@ _EXTEND = frozenset((c.OP_EXTEND,))
 _RELEASE_OR_EXTEND = _RELEASE | _EXTEND
 _CANCEL = frozenset((c.OP_CANCEL,))
 _PING = frozenset((c.OP_PING,))
-_ANY = ACQUIRES | _RELEASE_OR_EXTEND | _CANCEL | _PING
+_INSPECT = frozenset((c.OP_INSPECT,))
+_ANY = ACQUIRES | _RELEASE_OR_EXTEND | _CANCEL | _INSPECT | _PING
 
 _DROP_REASONS = {
     c.DROP_LEASE_OVER: LostReason.LEASE_OVER,
@@ -68,6 +69,7 @@ class ReplyReading:
             c.REPLY_EXTENDED: self._extended,
             c.REPLY_CANCELLED: self._cancelled,
             c.REPLY_DROPPED: self._dropped,
+            c.REPLY_HOLDERS: self._holders,
             c.REPLY_PING: self._ping,
             c.REPLY_ERROR: self._error,
         }
@@ -140,6 +142,11 @@ class ReplyReading:
             raise Malformed("body", f"reason {code} is unknown")
         self._tickets.dropped(token, reason)
 
+    def _holders(self, reply: Reply, now_ns: int) -> None:
+        _, request_id, holders, waiters, paused_ms, oldest = reply
+        found = (holders, waiters, paused_ms, decode_holders(oldest))
+        self._requests.settle(self._requests.answered(request_id, _INSPECT), found)
+
     def _ping(self, reply: Reply, now_ns: int) -> None:
         self._requests.settle(self._requests.answered(reply[1], _PING), None)
 
@@ -166,4 +173,5 @@ _ABOUT_A_REQUEST: dict[int, type[TicketingError]] = {
     c.ERROR_BAD_FRAME: ProtocolError,
     c.ERROR_LEASE_TOO_LONG: InvalidArgumentError,
     c.ERROR_FORBIDDEN: AuthError,
+    c.ERROR_UPGRADE_PENDING: InvalidArgumentError,
 }

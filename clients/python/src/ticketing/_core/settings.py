@@ -26,6 +26,8 @@ class CoreSettings(NamedTuple):
     release_on_close: bool = True
     observed: bool = False
     """Whether to emit events. They are needed only if an event hook is installed."""
+    old_label: bytes = b""
+    """The label for a version 4 hello, unless it is `label` with its special bytes replaced."""
 
     def __repr__(self) -> str:
         return f"<CoreSettings of {self.label!r}>"  # error reports show variables, so no secret

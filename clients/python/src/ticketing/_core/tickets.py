@@ -81,18 +81,26 @@ class TicketDesk:
 
         This includes tickets whose expiry time is still being confirmed with the server.
         """
-        self.held_keys: dict[bytes, int] = {}
-        """Maps each held key to its ticket's token."""
+        self._tokens_by_key: dict[bytes, list[int]] = {}
+        """The tokens that held each key at `_indexed_ns`. Only warnings about long waits need it,
+        so it isn't updated for every ticket."""
+        self._indexed_ns = -1
         self._expired: weakref.WeakValueDictionary[int, HeldTicket] = weakref.WeakValueDictionary()
         """Tickets that have expired according to the client's clock.
 
         They are tracked because the server may still send a `dropped` frame for them.
         """
 
-    def held_since(self, keys: tuple[bytes, ...], since_ns: int) -> bool:
+    def held_since(self, keys: tuple[bytes, ...], since_ns: int, now_ns: int) -> bool:
         """Return whether one ticket has held one of the keys all the time since `since_ns`."""
-        tokens = (self.held_keys[key] for key in keys if key in self.held_keys)
-        return any(self.held[token].granted_ns <= since_ns for token in tokens)
+        if self._indexed_ns <= since_ns:
+            self._indexed_ns = now_ns
+            self._tokens_by_key = {}
+            for ticket in self.held.values():
+                for key in ticket.keys:
+                    self._tokens_by_key.setdefault(key, []).append(ticket.token)
+        tokens = (token for key in keys for token in self._tokens_by_key.get(key, ()))
+        return any(self.held[t].granted_ns <= since_ns for t in tokens if t in self.held)
 
     # Creating tickets
 
@@ -120,8 +128,6 @@ class TicketDesk:
         ticket = HeldTicket(token, request, now_ns)
         request.ticket = ticket
         self.held[token] = ticket
-        for key in ticket.keys:
-            self.held_keys[key] = token
         return ticket
 
     def hand_out(self, ticket: HeldTicket, now_ns: int) -> None:
@@ -219,9 +225,6 @@ class TicketDesk:
         """Remove a ticket that is no longer held, and set its new state."""
         ticket.state = state
         self.held.pop(ticket.token, None)
-        for key in ticket.keys:
-            if self.held_keys.get(key) == ticket.token:
-                del self.held_keys[key]
         ticket.extend_ns = None
         self._deadlines.set(ticket, None)
         ticket.watches = ()

@@ -16,6 +16,8 @@ HEADER_BYTES = HEADER.size
 
 Reply = tuple[Any, ...]
 """A decoded frame: its opcode, its fixed-size fields and any variable-length tail."""
+WireHolder = tuple[int, int, int, str]
+"""An entry of a `holders` frame: its token, limit, remaining milliseconds and label."""
 
 
 class Malformed(ValueError):
@@ -33,9 +35,26 @@ def check_length(layer: str, bounds: tuple[int, int], op: int, length: int) -> N
         raise Malformed(layer, f"a body of {length} bytes, but {chr(op)} needs {low} to {high}")
 
 
+def is_control(char: str) -> bool:
+    """Return whether a character is one of the control characters that no label may contain."""
+    return char < " " or "\x7f" <= char <= "\x9f"
+
+
+def decode_label(label: bytes) -> str:
+    """Return a label of version 5, or an empty one, as text. Raise Malformed if it is invalid."""
+    try:
+        text = label.decode()
+    except UnicodeDecodeError:
+        raise Malformed("body", "a label is not valid UTF-8") from None
+    if len(label) > c.LABEL_BYTES_MAX or any(map(is_control, text)):
+        raise Malformed("body", "a label is too long, or has a control character")
+    return text
+
+
 # Client frames
 
 _ACQUIRE = Struct(">BHQII")
+_LIMITED = Struct(">BHQIIH")
 _TWO_IDS = Struct(">BHQQ")
 _EXTEND = Struct(">BHQQI")
 _ECHO = Struct(">BHQ")
@@ -50,6 +69,19 @@ def acquire_set_frame(request_id: int, wait_ms: int, lease_ms: int, keys: Sequen
     """Encode an acquire request for a set of keys, which must be sorted and distinct."""
     tail = encode_keys(keys)
     return _ACQUIRE.pack(c.OP_ACQUIRE_SET, 16 + len(tail), request_id, wait_ms, lease_ms) + tail
+
+
+def acquire_limited_frame(
+    request_id: int, wait_ms: int, lease_ms: int, limit: int, key: bytes
+) -> bytes:
+    """Encode an acquire request for a key that other tickets may hold too."""
+    head = _LIMITED.pack(c.OP_ACQUIRE_LIMITED, 18 + len(key), request_id, wait_ms, lease_ms, limit)
+    return head + key
+
+
+def inspect_frame(request_id: int, key: bytes) -> bytes:
+    """Encode a request for the holders of a key."""
+    return _ECHO.pack(c.OP_INSPECT, 8 + len(key), request_id) + key
 
 
 def release_frame(request_id: int, token: int, key: bytes) -> bytes:
@@ -99,7 +131,26 @@ _TAILED_REPLIES = {
     c.REPLY_WELCOME: Struct(">BH32s32s"),
     c.REPLY_LEADER: Struct(">"),
     c.REPLY_ERROR: Struct(">QB"),
+    c.REPLY_HOLDERS: Struct(">QIII"),
 }
+_HOLDER = Struct(">QHIB")
+
+
+def decode_holders(tail: bytes) -> list[WireHolder]:
+    """Decode the tail of a `holders` frame. Raise Malformed if it is invalid."""
+    holders: list[WireHolder] = []
+    at = 0
+    while len(tail) - at >= _HOLDER.size:
+        token, limit, remaining_ms, length = _HOLDER.unpack_from(tail, at)
+        at += _HOLDER.size + length
+        if limit == 0:
+            raise Malformed("body", "a holder has the limit 0")
+        holders.append((token, limit, remaining_ms, decode_label(tail[at - length : at])))
+    if at != len(tail):
+        raise Malformed("body", "the body ends inside a holder")
+    if len(holders) > c.INSPECT_HOLDERS_MAX:
+        raise Malformed("body", f"{len(holders)} holders are listed")
+    return holders
 
 
 class ReplyReader:

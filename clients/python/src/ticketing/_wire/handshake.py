@@ -24,15 +24,20 @@ class Greeting(NamedTuple):
     slot: int
 
     @property
+    def version(self) -> int:
+        """The version that the client chooses: the highest that neither side is too old for."""
+        return min(c.PROTOCOL_VERSION, self.max_version)
+
+    @property
     def speaks_our_version(self) -> bool:
-        """Whether the server supports this client's protocol version."""
-        return self.min_version <= c.PROTOCOL_VERSION <= self.max_version
+        """Whether the server supports one of this client's protocol versions."""
+        return self.version >= max(c.PROTOCOL_VERSION_MIN, self.min_version)
 
 
 def parse_greeting(data: bytes) -> Greeting:
     """Decode a complete greeting. Raise Malformed if the greeting is invalid.
 
-    The mode field is checked only if the server supports this client's protocol version.
+    The mode field is checked only if the server supports one of this client's protocol versions.
     """
     magic, low, high, mode, slot, _nonce = _GREETING.unpack(data)
     if magic != c.GREETING_MAGIC:
@@ -88,9 +93,9 @@ def same_proof(one: bytes, other: bytes) -> bool:
 
 
 def hello_frame(
-    secret: bytes, greeting: bytes, client_id: int, connection: int, nonce: bytes, label: bytes
+    secret: bytes, greeting: Greeting, client_id: int, connection: int, nonce: bytes, label: bytes
 ) -> bytes:
     """Return a complete hello frame, including its MAC."""
-    mac = client_mac(secret, greeting, c.PROTOCOL_VERSION, client_id, connection, nonce, label)
-    head = _HELLO_HEAD.pack(c.OP_HELLO, 61 + len(label), c.PROTOCOL_VERSION)
+    mac = client_mac(secret, greeting.raw, greeting.version, client_id, connection, nonce, label)
+    head = _HELLO_HEAD.pack(c.OP_HELLO, 61 + len(label), greeting.version)
     return head + _IDENTITY.pack(client_id, connection) + nonce + mac + label
