@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib.util import find_spec
 from random import Random
 from typing import Any
@@ -10,12 +10,11 @@ from typing import Any
 from engine_driver import SECRET, SPEC, Frame, Named, Peered
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.effects import Interpreter
-from ticketing_server.cluster.entries import TABLE_VERSIONS
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
 from ticketing_server.engine.interface import Peer
-from ticketing_server.peers.messages import Found, PeerHello
-from ticketing_server.protocol.limits import Limits
+from ticketing_server.peers.messages import Found, PeerHello, versions_fit
+from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import Entry, HardState, InstallSnapshot, Message, Snapshot
@@ -101,7 +100,7 @@ class Host:
         self.node = ClusterNode(
             NodeSettings(
                 self.slot, network.size, self.node_id, b"", network.size == 1,
-                network.addresses, 5000,
+                network.addresses, 5000, 1 if self.slot in network.old else TABLE_VERSION,
             ),
             self.disk.restored(), self.disk.file, numbers(self.node_id * 1000 + self.starts),
             lambda: WALL_MS, {3: SessionV3, 4: Session}, network.now, policy=network.policy,
@@ -116,7 +115,7 @@ class Host:
     def hello(self) -> PeerHello:
         return PeerHello(
             self.node_id, self.slot, self.node.cluster_id, self.node.is_empty,
-            self.network.addresses[self.slot], TABLE_VERSIONS,
+            self.network.addresses[self.slot], self.node.table_versions,
         )  # fmt: skip
 
     def followers(self) -> list[Host]:
@@ -147,18 +146,27 @@ class Host:
         self.turn()
         return peered
 
-    def welcome(self, client: int = 1, connection: int = 1) -> tuple[Peered, dict[str, Any]]:
-        """Complete a handshake, and return the connection and the welcome frame's fields."""
+    def greet(
+        self, client: int = 1, connection: int = 1, version: int = 4, secret: bytes = SECRET
+    ) -> Peered:
+        """Open a connection and send a hello."""
         peered = self.open()
         fields: dict[str, Any] = {
-            "version": 4,
+            "version": version,
             "client_id": client,
             "connection": connection,
             "client_nonce": client_nonce(SPEC, bytes(16), connection),
             "label": b"test:1;python/0.1.0",
         }
-        fields["mac"] = mac(SPEC, SECRET, peered.greeting, fields)
+        fields["mac"] = mac(SPEC, secret, peered.greeting, fields)
         self.feed(peered, encode(SPEC, "client", "hello", fields))
+        return peered
+
+    def welcome(
+        self, client: int = 1, connection: int = 1, **hello: Any
+    ) -> tuple[Peered, dict[str, Any]]:
+        """Complete a handshake, and return the connection and the welcome frame's fields."""
+        peered = self.greet(client, connection, **hello)
         (name, welcome), *rest = peered.take()
         assert name == "welcome"
         assert not rest
@@ -246,9 +254,12 @@ class Network:
     """A simulated cluster of hosts, indexed by slot and driven by `settle` and `run`."""
 
     def __init__(
-        self, size: int, limits: Limits | None = None, policy: SnapshotPolicy | None = None
-    ) -> None:
+        self, size: int, limits: Limits | None = None, policy: SnapshotPolicy | None = None,
+        old: Iterable[int] = (),
+    ) -> None:  # fmt: skip
         self.size = size
+        self.old = set(old)
+        """The slot numbers of nodes that support only table version 1 from their next start."""
         self.now = 1000 * SECOND
         self.limits = limits or Limits()
         self.policy = policy or SnapshotPolicy()
@@ -276,7 +287,8 @@ class Network:
                 host.turn()
 
     def _hear(self, one: Host, other: Host) -> bool:
-        return not {one.slot, other.slot} & (self.down | self.cut)
+        fit = versions_fit(one.node.table_versions, other.node.table_versions)
+        return fit and not {one.slot, other.slot} & (self.down | self.cut)
 
     def isolate(self, host: Host, *, is_noticed: bool = True) -> None:
         """Isolate a node. If `is_noticed` is true, both sides see their connections drop."""
@@ -418,10 +430,11 @@ class Network:
 
 
 def founded(
-    size: int = 3, limits: Limits | None = None, policy: SnapshotPolicy | None = None
-) -> Network:
+    size: int = 3, limits: Limits | None = None, policy: SnapshotPolicy | None = None,
+    old: Iterable[int] = (),
+) -> Network:  # fmt: skip
     """Return a cluster that has elected a leader and then run for several seconds."""
-    network = Network(size, limits, policy)
+    network = Network(size, limits, policy, old)
     network.connect()
     network.run(2 * SECOND)
     network.connect()

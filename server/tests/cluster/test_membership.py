@@ -8,11 +8,10 @@ import pytest
 from engine_driver import SECRET, Named
 from node_network import MS, SECOND, Host, Network, founded, granted, numbers
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.cluster.entries import TABLE_VERSIONS
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
 from ticketing_server.peers.messages import Found, PeerHello
-from ticketing_server.protocol.limits import Limits
+from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import founding_entry
@@ -23,7 +22,7 @@ OTHER = b"another cluster."
 
 
 def hello(slot: int, **changes: object) -> PeerHello:
-    said = PeerHello(100 + slot, slot, b"", True, b"host:1", TABLE_VERSIONS)
+    said = PeerHello(100 + slot, slot, b"", True, b"host:1", (1, TABLE_VERSION))
     return said._replace(**changes)  # type: ignore[arg-type]
 
 

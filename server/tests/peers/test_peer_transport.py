@@ -43,6 +43,7 @@ class Node:
         self.slot, self.node_id, self.bound = slot, node_id, bound
         self.secret = secret
         self.cluster_id, self.is_empty = b"", True
+        self.table_versions = (1, 1)
         self.told: list[tuple[str, Any]] = []
         self.messages: list[PeerMessage] = []
         self.files: list[tuple[InstallSnapshot, bytes]] = []
@@ -71,7 +72,9 @@ class Node:
         self.events.append((name, fields, text))
 
     async def start(self, addresses: tuple[Address, ...], tls: dict[str, Any]) -> None:
-        settings = PeerSettings(self.node_id, self.slot, addresses, b"127.0.0.1:1", (1, 1))
+        settings = PeerSettings(
+            self.node_id, self.slot, addresses, b"127.0.0.1:1", self.table_versions
+        )
         self.peers = Peers(settings, PeerKeys((self.secret,), **tls), self)
         await self.peers.start([self.bound])
 
@@ -255,6 +258,29 @@ def test_a_founded_node_is_told_again_and_one_of_another_cluster_is_left() -> No
             await until(lambda: not one.up() and not two.up())
             await until(lambda: "other_cluster" in str(one.events))
             assert "other_cluster" in str(two.events)
+
+    run(test)
+
+
+@pytest.mark.parametrize("slot", [0, 1])
+def test_an_old_node_is_left_and_then_refused_once_the_table_version_rises(slot: int) -> None:
+    """REQ-UPGRADE-NEVERBACK, whichever node dials."""
+
+    def upgrade(node: Node) -> None:
+        if node.slot == slot:
+            node.table_versions = (1, 2)
+
+    async def test() -> None:
+        async with nodes(change=upgrade) as made:
+            new, old = made[slot], made[1 - slot]
+            await until(lambda: bool(new.up() and old.up()))
+            new.peers.require((2, 2))
+            assert not new.up()
+            await until(lambda: "peer_refused" in old.names())
+            assert not old.up()
+            advice = f"needs table version 2, but the node in slot {old.slot} supports only 1"
+            assert advice in str(new.events)
+            assert advice in str(old.events)
 
     run(test)
 

@@ -26,8 +26,6 @@ TICK = b""
 
 _NOOP = Struct(">B7Q")
 _U32_MAX, _U64_MAX = (1 << 32) - 1, (1 << 64) - 1
-TABLE_VERSIONS = (1, TABLE_VERSION)
-"""The lowest and highest supported versions. Nodes exchange them in the handshake."""
 
 
 class Noop(NamedTuple):

@@ -63,9 +63,13 @@ class Membership:
         addresses = self._settings.addresses
         return addresses[slot] if slot < len(addresses) else b""
 
-    def table_version(self, own: int) -> int:
-        """Return the newest lock table version that this node and its connected peers support."""
-        return min([own, *(hello.versions[1] for hello in self.hellos.values())])
+    def table_version(self) -> int:
+        """Return the highest table version that all members and learners are known to support."""
+        settings, hellos = self._settings, self.hellos
+        if self._raft.history.voters - hellos.keys() - {settings.node_id}:
+            # A member that is down may come back with the oldest release.
+            return 1
+        return min([settings.table_version, *(hello.versions[1] for hello in hellos.values())])
 
     # Peers
 
@@ -183,4 +187,6 @@ class Membership:
         words = [next(self._entropy) for _ in range(CLUSTER_ID_BYTES // _WORD_BYTES)]
         cluster_id = b"".join(word.to_bytes(_WORD_BYTES, "big") for word in words)
         self._met = cluster_id
-        self._raft.found(founding_entry(Configuration(cluster_id, members, slots)), now_ns)
+        # Only the founder is sure to see all members. The first leader may not.
+        entry = founding_entry(Configuration(cluster_id, members, slots), self.table_version())
+        self._raft.found(entry, now_ns)

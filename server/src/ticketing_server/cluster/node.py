@@ -12,7 +12,6 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 
 from ticketing_server.cluster import entries, snapshot_file, status
-from ticketing_server.cluster.entries import TABLE_VERSIONS
 from ticketing_server.cluster.membership import Membership
 from ticketing_server.cluster.proposals import Proposals
 from ticketing_server.cluster.readiness import Readiness
@@ -26,6 +25,7 @@ from ticketing_server.cluster.values import (
     NodeSettings,
     SnapshotPolicy,
 )
+from ticketing_server.cluster.versions import Versions
 from ticketing_server.engine.interface import Output
 from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
@@ -39,8 +39,9 @@ from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.interface import WORK_MAX, Table
 from ticketing_server.table.python.table import PythonTable
 
-__all__ = ["TABLE_VERSIONS", "ClusterNode"]
 _TOKENS_PER_MS_BITS = 20
+_UPGRADE_PENDING = "the table version can't rise until every node is upgraded and connected"
+_RISEN = "the table version has risen; older releases can't join or open this data any more"
 APPLIED_WORK_MAX = WORK_MAX
 """The work budget for applying log entries in one event loop iteration.
 
@@ -67,13 +68,15 @@ class ClusterNode(Serving):
 
         Raise `ValueError` if the snapshot and the log don't match.
         """
-        super().__init__(sessions, None if settings.is_durable_alone else settings.slot)
+        slot = None if settings.is_durable_alone else settings.slot
+        super().__init__(sessions, slot, settings.table_version)
         self.settings = settings
         self.replica = _restore(restored, snapshot, table_type)
         self.table = self.replica.table
         self.raft = Raft(settings.node_id, restored, entropy, now_ns, timing, windows)
         self._wall_ms = wall_ms
         self.members = Membership(settings, self.raft, entropy)
+        self._versions = Versions(self.raft, self.members)
         self.readiness = Readiness(self.raft)
         self._proposals = Proposals(self.raft)
         self._tick_waits = False
@@ -241,6 +244,11 @@ class ClusterNode(Serving):
         return self.members.is_empty
 
     @property
+    def table_versions(self) -> tuple[int, int]:
+        """The lowest and highest table version that this node tells its peers it can work with."""
+        return self._versions.of_log(self.replica), self.settings.table_version
+
+    @property
     def pending(self) -> int:
         """The number of queued requests, plus the number of proposed entries not yet applied."""
         return self._queue.requests + len(self._proposals)
@@ -268,6 +276,8 @@ class ClusterNode(Serving):
         founded = self.members.tell(now_ns)
         if self._leading:
             self._propose(now_ns)
+            if self._term_version < self.settings.table_version:
+                self._versions.raise_if_possible(self._term_version, now_ns)
         effects = raft.take(now_ns)
         self._backlog += effects.committed
         self._effects = NodeEffects(
@@ -334,8 +344,7 @@ class ClusterNode(Serving):
                 self._proposals = Proposals(raft)
                 self._lose()
             if term:
-                self._gain(term)
-                self._begin_term(now_ns)
+                self._begin_term(term, now_ns)
         if changed:
             self._tell_leader()
             self._log_leader(leader_info.slot)
@@ -376,10 +385,15 @@ class ClusterNode(Serving):
 
     # The log
 
-    def _begin_term(self, now_ns: int) -> None:
+    def _begin_term(self, term: int, now_ns: int) -> None:
         limits, grace_ms = self._limits, self.settings.failover_grace_ms
         floor = self._wall_ms() << _TOKENS_PER_MS_BITS
-        version = self.members.table_version(entries.TABLE_VERSION)
+        version = self._versions.for_new_term(self.replica)
+        if version < self.settings.table_version:
+            self._event("upgrade_pending", table_version=version, text=_UPGRADE_PENDING)
+        elif version > self._versions.of_log(self.replica):
+            self._event("table_version", version=version, text=_RISEN)
+        self._gain(term, version)
         payload = entries.encode_noop(limits, grace_ms, floor, version)
         self.raft.propose(payload, now_ns, NOOP)
         self.members.elected(now_ns)

@@ -71,13 +71,20 @@ def fingerprint(cluster_id: bytes) -> bytes:
 class Serving(ConnectionEngine):
     """The part of a node that handles clients."""
 
-    def __init__(self, sessions: Mapping[int, SessionFactory], slot: int | None) -> None:
-        """`slot` is None for a standalone server."""
+    def __init__(
+        self, sessions: Mapping[int, SessionFactory], slot: int | None, table_version: int
+    ) -> None:
+        """`slot` is None for a standalone server. `table_version` is the highest one supported."""
         self._is_alone = slot is None
         super().__init__(sessions, STANDALONE if slot is None else Place(c.MODE_CLUSTER, slot))
         self._leader_info = ALONE if self._is_alone else NOBODY
         self._leading = 0
         """The term in which this node is the leader, or 0 if it isn't the leader."""
+        self._term_version = table_version
+        """The table version of the term in which queued requests will be logged.
+
+        A standalone server queues requests even before its term has begun.
+        """
         self._is_disk_full = False
         self.full_cause = DISK_FULL
         """Why the log has no room for more entries, if it has none."""
@@ -226,12 +233,12 @@ class Serving(ConnectionEngine):
                 connection.told = slot
                 self._say(connection, frame)
 
-    def _gain(self, term: int) -> None:
+    def _gain(self, term: int, table_version: int) -> None:
         """Start serving clients as the leader for `term`.
 
         This includes any version 3 clients that are already connected.
         """
-        self._leading = term
+        self._leading, self._term_version = term, table_version
         if self._is_alone:
             return
         for connection in self.connections.values():

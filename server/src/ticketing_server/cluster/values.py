@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from ticketing_server.peers.messages import Found
+from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.raft.messages import Message, Snapshot
 from ticketing_server.raft.saves import Save
 
@@ -29,6 +30,8 @@ class NodeSettings(NamedTuple):
     These addresses are sent in welcome and leader frames.
     """
     failover_grace_ms: int
+    table_version: int = TABLE_VERSION
+    """The highest table version that this node supports. Tests lower it to imitate an old node."""
 
 
 @dataclass(frozen=True, slots=True)

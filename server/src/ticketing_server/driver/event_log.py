@@ -15,6 +15,8 @@ _LEVELS = {
     "leader_changed": "info",
     "leader_heard": "info",
     "in_cluster": "info",
+    "table_version": "info",
+    "upgrade_pending": "info",
 }
 """The log level for each event.
 

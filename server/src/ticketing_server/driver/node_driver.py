@@ -19,7 +19,6 @@ from typing import Any
 
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.effects import Interpreter
-from ticketing_server.cluster.entries import TABLE_VERSIONS
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -109,6 +108,8 @@ class ClusterDriver:
         self._making_since_s: float | None = None
         self._met = self._identity.cluster_id
         self._announced_identity = self.identity()
+        self._last_term = self.node.raft.log.last_term
+        """The term of the log's last entry. The table version changes only together with it."""
         self._led: tuple[int, str, int | None] = (0, "", None)
         self._last_leader: tuple[int, int] = (0, 0)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -143,7 +144,8 @@ class ClusterDriver:
             self.peers = Peers(
                 PeerSettings(
                     self._identity.node_id, cluster.slot, cluster.peers,
-                    str(cluster.clients[cluster.slot]).encode(), TABLE_VERSIONS, console_address,
+                    str(cluster.clients[cluster.slot]).encode(), self.node.table_versions,
+                    console_address,
                 ),
                 keys,
                 self,
@@ -210,8 +212,12 @@ class ClusterDriver:
 
         Return whether the server should read from clients.
         """
-        self._carry_out()
         raft = self.node.raft
+        if raft.log.last_term != self._last_term:
+            self._last_term = raft.log.last_term
+            if self.peers is not None:
+                self.peers.require(self.node.table_versions)
+        self._carry_out()
         if raft.term != self._led[0] or raft.role != self._led[1] or raft.leader != self._led[2]:
             self._see_leader()
         cluster_id, _ = self._announced_identity

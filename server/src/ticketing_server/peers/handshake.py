@@ -26,6 +26,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from ticketing_server.peers.frames import HELLO, PROOF, REFUSED, Frame, frame
+from ticketing_server.peers.messages import versions_fit
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES
 
 VERSIONS = (1, 1)
@@ -169,11 +170,11 @@ def misfit(own: Hello, peer: Hello) -> tuple[str, str] | None:
             return "wrong_slot", f"slot {found} answers at the address of slot {wanted}"
     if peer.node_id == own.node_id:
         return "same_node", "the peer has the same id, because its directory was copied"
-    low, high = peer.table_versions
-    if low > own.table_versions[1] or high < own.table_versions[0]:
+    if not versions_fit(own.table_versions, peer.table_versions):
+        old, new = sorted((own, peer), key=lambda hello: hello.table_versions)
         return "version", (
-            f"the peer supports table versions {low} to {high},"
-            f" this node {own.table_versions[0]} to {own.table_versions[1]}"
+            f"the cluster needs table version {new.table_versions[0]}, but the node in slot"
+            f" {old.slot} supports only {old.table_versions[1]}; upgrade that node"
         )
     return None
 

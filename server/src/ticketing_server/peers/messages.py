@@ -31,3 +31,8 @@ class Found(NamedTuple):
     sender: int
     to: int
     entry: Entry
+
+
+def versions_fit(one: tuple[int, int], other: tuple[int, int]) -> bool:
+    """Return whether two ranges of versions, each as lowest and highest, have one in common."""
+    return one[0] <= other[1] and other[0] <= one[1]

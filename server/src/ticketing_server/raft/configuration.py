@@ -72,10 +72,11 @@ def decode_member(payload: bytes) -> tuple[int, int]:
     return slot, node
 
 
-def encode_founding(configuration: Configuration) -> bytes:
+def encode_founding(configuration: Configuration, version: int = 1) -> bytes:
     """Encode the payload for a cluster's first log entry.
 
-    Raise `ValueError` if a slot is vacant or the cluster id is missing.
+    `version` is the state machine's first version. It is left out if it is 1, because nodes of that
+    version can't read it. Raise `ValueError` if a slot is vacant or the cluster id is missing.
     """
     if [slot for slot, _ in configuration.members] != list(range(configuration.slots)):
         raise ValueError(
@@ -86,7 +87,16 @@ def encode_founding(configuration: Configuration) -> bytes:
             f"a cluster id must have {CLUSTER_ID_BYTES} bytes (got {len(configuration.cluster_id)})"
         )
     members = b"".join(_MEMBER.pack(*member) for member in configuration.members)
-    return configuration.cluster_id + members
+    return configuration.cluster_id + members + (bytes((version,)) if version > 1 else b"")
+
+
+def founding_version(payload: bytes) -> int:
+    """Return the state machine's version from a cluster's first log entry."""
+    return payload[-1] if _has_version(payload) else 1
+
+
+def _has_version(payload: bytes) -> bool:
+    return len(payload) > CLUSTER_ID_BYTES and (len(payload) - CLUSTER_ID_BYTES) % _MEMBER.size == 1
 
 
 def decode_founding(payload: bytes) -> Configuration:
@@ -94,6 +104,8 @@ def decode_founding(payload: bytes) -> Configuration:
 
     Raise `ValueError` if the payload is invalid.
     """
+    if _has_version(payload):
+        payload = payload[:-1]
     if len(payload) < CLUSTER_ID_BYTES or (len(payload) - CLUSTER_ID_BYTES) % _MEMBER.size:
         raise ValueError(
             f"a founding entry of {len(payload)} bytes doesn't contain a whole number of members"

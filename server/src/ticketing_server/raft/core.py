@@ -58,12 +58,12 @@ _FOUNDING_TERM = 1
 _REPLIES = (AppendReply, HeartbeatReply)
 
 
-def founding_entry(configuration: Configuration) -> Entry:
+def founding_entry(configuration: Configuration, version: int = 1) -> Entry:
     """Return a new cluster's first log entry.
 
-    The node in slot 0 sends this entry to all other members.
+    The node in slot 0 sends this entry to all other members. See `encode_founding` for `version`.
     """
-    return Entry(1, _FOUNDING_TERM, FOUND, 0, encode_founding(configuration))
+    return Entry(1, _FOUNDING_TERM, FOUND, 0, encode_founding(configuration, version))
 
 
 class Raft(NodeState):

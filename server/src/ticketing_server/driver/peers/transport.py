@@ -14,6 +14,7 @@ import os
 import socket
 import ssl
 from collections.abc import Coroutine, Sequence
+from dataclasses import replace
 from typing import Any
 
 from ticketing_server.driver.descriptors import explain
@@ -123,6 +124,12 @@ class Peers:
         paired = [end for pair in self._pairs.values() for end in (pair.control, pair.bulk)]
         for channel in [*self._handshaking, *self._halves.values(), *paired]:
             channel.check_secret(keys.secrets)
+
+    def require(self, table_versions: tuple[int, int]) -> None:
+        """Announce these table versions from now on, and leave the peers that support none."""
+        self.settings = replace(self.settings, table_versions=table_versions)
+        for pair in list(self._pairs.values()):
+            self.check_identity(pair)
 
     def identity_changed(self) -> None:
         """Send this node's updated identity (`PeerHost.identity`) to all connected peers."""
@@ -357,7 +364,7 @@ class Peers:
             self.host.peer_down(pair.hello.node_id)
 
     def check_identity(self, pair: Pair) -> bool:
-        """Disconnect a peer if it now belongs to a different cluster.
+        """Disconnect a peer if it now belongs to a different cluster, or has become too old.
 
         Return whether the peer is still connected.
         """

@@ -1,0 +1,213 @@
+"""Tests how a cluster agrees on the table version while its nodes are upgraded."""
+
+from __future__ import annotations
+
+import pytest
+from node_network import MS, SECOND, Host, Network, founded, granted
+from ticketing_server.cluster import entries
+from ticketing_server.raft.messages import NOOP
+
+ALL = (0, 1, 2)
+
+
+def restart(network: Network, host: Host, *, is_old: bool = False) -> None:
+    """Restart a node with the new release or the old one, and give the cluster no time."""
+    if host.slot not in network.down:
+        network.crash(host)
+    network.old = network.old | {host.slot} if is_old else network.old - {host.slot}
+    network.start(host)
+
+
+def all_but_one_upgraded() -> tuple[Network, Host]:
+    """Return a cluster with an upgraded leader, and its only old node."""
+    network = founded(old=ALL)
+    for host in network.hosts[:2]:
+        restart(network, host)
+        network.run(3 * SECOND)
+    lead_with(network, network.hosts[0])
+    return network, network.hosts[2]
+
+
+def lead_with(network: Network, host: Host) -> None:
+    if (leader := network.leader()) is not host:
+        assert leader.node.transfer(host.slot, network.now)
+        leader.turn()
+        network.run(SECOND)
+    assert network.leader() is host
+
+
+def logged(host: Host) -> list[int]:
+    """Return the table version of each term in a node's log."""
+    noops = [entry for _, entry in sorted(host.disk.entries.items()) if entry.kind == NOOP]
+    return [entries.decode_noop(entry.payload, entry.term).table_version for entry in noops]
+
+
+def versions(network: Network) -> list[int]:
+    network.agree()
+    return [host.node.table.version for host in network.hosts]
+
+
+def snapshot(network: Network, host: Host) -> None:
+    host.node.request_snapshot()
+    host.turn()
+    network.run(100 * MS)
+    assert host.disk.snapshot is not None
+
+
+def test_an_old_node_that_is_down_during_an_election_keeps_the_version() -> None:
+    """REQ-UPGRADE-ALL"""
+    network, old = all_but_one_upgraded()
+    network.crash(old)
+    lead_with(network, network.hosts[1])
+    network.run(30 * SECOND)
+    assert set(logged(network.leader())) == {1}
+    restart(network, old, is_old=True)
+    assert versions(network) == [1, 1, 1]
+
+
+def test_the_last_upgrade_raises_the_version_with_one_transfer() -> None:
+    """REQ-UPGRADE-RISES"""
+    network, old = all_but_one_upgraded()
+    leader = network.leader()
+    term = leader.node.raft.term
+    peered, _ = leader.welcome()
+    leader.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=600_000, key=b"k")
+    network.run(30 * SECOND)
+    token = granted(peered.take()[:1])
+    assert leader.node.raft.term == term
+    restart(network, old)
+    network.run(30 * SECOND)
+    assert versions(network) == [2, 2, 2]
+    assert network.leader().node.raft.term == term + 1
+    assert network.leader().node.table.tokens([b"k"]) == {b"k": token}
+    assert "table_version" in network.leader().events
+
+
+def test_a_transfer_that_fails_is_tried_again() -> None:
+    network, old = all_but_one_upgraded()
+    leader = network.leader()
+    restart(network, old)
+    network.run(500 * MS)
+    # No follower can confirm the leader's last entry, so none of them can take over.
+    for follower in leader.followers():
+        follower.syncs = False
+    leader.welcome()
+    network.run(5 * SECOND)
+    assert network.leader() is leader
+    for follower in leader.followers():
+        follower.syncs = True
+        follower.sync()
+    network.run(30 * SECOND)
+    assert versions(network) == [2, 2, 2]
+
+
+def test_a_leader_that_dies_before_it_transfers_delays_the_rise_until_it_is_back() -> None:
+    network, old = all_but_one_upgraded()
+    leader = network.leader()
+    restart(network, old)
+    network.crash(leader)
+    network.run(30 * SECOND)
+    assert set(logged(network.leader())) == {1}
+    restart(network, leader)
+    network.run(30 * SECOND)
+    assert versions(network) == [2, 2, 2]
+
+
+@pytest.mark.parametrize("source", ["log", "snapshot"])
+def test_the_version_never_falls(source: str) -> None:
+    """REQ-UPGRADE-NEVERBACK: also after a restart, before anything has been applied."""
+    network, old = all_but_one_upgraded()
+    restart(network, old)
+    network.run(5 * SECOND)
+    assert versions(network) == [2, 2, 2]
+    for host in network.hosts:
+        if source == "snapshot":
+            snapshot(network, host)
+    for host in network.hosts:
+        network.crash(host)
+    for host in network.hosts[:2]:
+        restart(network, host)
+        assert host.node.table_versions == (2, 2)
+    network.run(5 * SECOND)
+    assert logged(network.leader())[-1] == 2
+
+
+def test_an_old_node_cannot_join_after_the_rise() -> None:
+    network = founded()
+    lost = network.leader().followers()[0]
+    network.crash(lost)
+    network.old.add(lost.slot)
+    joining = network.replace(lost.slot, 200)
+    network.run(30 * SECOND)
+    assert not joining.disk.entries
+    restart(network, joining)
+    network.run(30 * SECOND)
+    assert joining.node.raft.is_voter
+
+
+def test_an_old_learner_keeps_the_version_and_a_new_one_raises_it() -> None:
+    network, old = all_but_one_upgraded()
+    network.crash(old)
+    joining = network.replace(old.slot, 200)
+    network.run(30 * SECOND)
+    assert joining.node.raft.is_voter
+    assert versions(network) == [1, 1, 1]
+    network.crash(joining)
+    network.old.clear()
+    network.replace(old.slot, 201)
+    network.run(30 * SECOND)
+    assert versions(network) == [2, 2, 2]
+
+
+def test_a_rise_that_was_never_committed_does_not_lock_the_old_release_out() -> None:
+    network, last = all_but_one_upgraded()
+    restart(network, last)
+    while not (risen := [h for h in network.hosts if h.node.table_versions == (2, 2)]):
+        if not network.step():
+            network.now += MS
+            assert network.now < 1100 * SECOND
+    (first,) = risen
+    network.isolate(first)
+    network.messages.clear()
+    restart_old = first.followers()[0]
+    network.crash(restart_old)
+    network.old.add(restart_old.slot)
+    network.down.clear()
+    restart_old.begin()
+    network.connect()
+    network.run(5 * SECOND)
+    lead_with(network, first.followers()[1])
+    network.heal()
+    network.run(5 * SECOND)
+    assert first.node.table_versions == (1, 2)
+    assert versions(network) == [1, 1, 1]
+
+
+def test_an_old_follower_gets_an_image_that_it_can_read() -> None:
+    network, old = all_but_one_upgraded()
+    leader = network.leader()
+    snapshot(network, leader)
+    assert next(leader.node.table.pieces())[0] == 1
+    restart(network, old)
+    network.run(5 * SECOND)
+    assert next(leader.node.table.pieces())[0] == 2
+
+
+@pytest.mark.parametrize(("old", "version"), [((), 2), ((0,), 1), ((2,), 1)])
+def test_a_new_cluster_starts_with_the_version_of_its_founders(
+    old: tuple[int, ...], version: int
+) -> None:
+    """The first leader needn't be connected to every node."""
+    network = Network(3, old=old)
+    network.connect()
+    network.settle()
+    network.crash(network.hosts[0])
+    network.run(5 * SECOND)
+    assert logged(network.leader()) == [version]
+
+
+def test_a_durable_server_rises_at_its_first_start() -> None:
+    network = founded(1, old=(0,))
+    assert versions(network) == [1]
+    restart(network, network.hosts[0])
+    assert logged(network.hosts[0]) == [1, 2]
