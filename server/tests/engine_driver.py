@@ -29,6 +29,7 @@ class Named:
 
     name: str
     value: bytes
+    prefix: bytes | None = b""
 
 
 @dataclass

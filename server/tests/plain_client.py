@@ -16,7 +16,7 @@ TIMEOUT_S = 30.0
 
 
 class PlainClient:
-    """A connection that uses protocol version 4. Sends a hello unless `hello` is False."""
+    """A connection that uses protocol version 4 or 5. Sends a hello unless `hello` is False."""
 
     def __init__(
         self,
@@ -27,7 +27,9 @@ class PlainClient:
         label: str = "test;python/0",
         client_id: int = 1,
         hello: bool = True,
+        version: int = c.PROTOCOL_VERSION_MIN,
     ) -> None:
+        self._version = version
         if isinstance(where, str):
             self.socket = socket.socket(socket.AF_UNIX)
             self.socket.settimeout(TIMEOUT_S)
@@ -43,9 +45,11 @@ class PlainClient:
             op, self.welcome = self.say_hello(secret, label, client_id)
             assert op == c.REPLY_WELCOME, (chr(op), self.welcome)
 
-    def say_hello(self, secret: str, label: str, client_id: int) -> tuple[int, bytes]:
+    def say_hello(
+        self, secret: str, label: str, client_id: int, number: int = 1
+    ) -> tuple[int, bytes]:
         """Send a hello frame and return the server's first reply."""
-        head = struct.pack("!BQI16s", c.PROTOCOL_VERSION, client_id, 1, bytes(16))
+        head = struct.pack("!BQI16s", self._version, client_id, number, bytes(16))
         covered = head + label.encode()
         message = c.MAC_CONTEXT_CLIENT + self.greeting + covered
         mac = hmac.new(secret.encode(), message, hashlib.sha256).digest()

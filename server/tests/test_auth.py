@@ -56,7 +56,7 @@ def test_proofs_are_the_vectors() -> None:
 
 
 def test_greeting_is_26_bytes() -> None:
-    assert auth.greeting(1, 3, bytes(16)) == b"TICKET\x04\x04\x01\x03" + bytes(16)
+    assert auth.greeting(1, 3, bytes(16)) == b"TICKET\x04\x05\x01\x03" + bytes(16)
 
 
 def test_every_secret_is_compared() -> None:

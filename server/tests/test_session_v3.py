@@ -39,6 +39,7 @@ SECOND = 1_000_000_000
 class Named:
     name: str
     value: bytes
+    prefix: bytes | None = b""
 
 
 def authority(*secrets: bytes) -> Authority:
@@ -122,7 +123,7 @@ def test_a_wrong_answer_is_rejected_later() -> None:
 
 def test_every_other_close_is_bare() -> None:
     session = accepted()
-    for code in set(range(1, 12)) - {c.ERROR_AUTH_FAILED}:
+    for code in set(range(1, 13)) - {c.ERROR_AUTH_FAILED, c.ERROR_FORBIDDEN}:
         assert session.last_words(Closing(code, "text")) == b""
     assert session.refused(wire.error(c.ERROR_BAD_FRAME, "text")) == b""
 

@@ -17,7 +17,7 @@ def test_greeting_and_proof_are_the_specs() -> None:
     """REQ-GREETING-VALUES, REQ-HELLO-WELCOME: the greeting and proof match the spec."""
     driver = Driver()
     peered = driver.open()
-    assert peered.greeting[:10] == b"TICKET" + bytes((4, 4, 0, 255))
+    assert peered.greeting[:10] == b"TICKET" + bytes((4, 5, 0, 255))
     driver.feed(peered, driver.hello(peered))
     name, fields = only(peered)
     assert name == "welcome"
@@ -90,10 +90,10 @@ def test_without_a_secret_the_empty_one_is_good() -> None:
 def test_other_version_is_told_before_the_mac() -> None:
     """REQ-HELLO-VERSION: a wrong version is rejected as soon as the version byte arrives."""
     driver = Driver()
-    for version in (0, 3, 5, 255):
+    for version in (0, 3, 6, 255):
         peered = driver.open()
         driver.feed(peered, b"H\0\x3e" + bytes((version,)))
-        assert error(peered) == (c.ERROR_BAD_VERSION, "version must be 4")
+        assert error(peered) == (c.ERROR_BAD_VERSION, "version must be 4 to 5")
 
 
 @pytest.mark.parametrize(

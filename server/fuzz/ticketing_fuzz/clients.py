@@ -45,6 +45,7 @@ class Secret(NamedTuple):
 
     name: str = "fuzz"
     value: bytes = b"a secret for fuzzing"
+    prefix: bytes | None = b""
 
 
 SECRET = Secret()

@@ -28,6 +28,7 @@ class NamedSecret(NamedTuple):
 
     name: str
     value: bytes
+    prefix: bytes | None = b""
 
 
 class Host(Process):

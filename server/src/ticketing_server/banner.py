@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 
-from ticketing_server.driver.log import Value
+from ticketing_server.driver.log import Value, readable
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_server.serve import Service
 from ticketing_server.settings import hints
@@ -121,7 +121,10 @@ def _grace(running: Service) -> str:
 
 
 def _secrets(running: Service) -> str:
-    names = [secret.name for secret in running.settings.secrets]
+    names = [
+        f"{secret.name} for {readable(secret.prefix)}*" if secret.prefix else secret.name
+        for secret in running.settings.secrets
+    ]
     if not names:
         return "none: every program on this machine can take and release locks"
     return f"set ({', '.join(names)})"
@@ -142,7 +145,8 @@ def _try_it(running: Service) -> list[tuple[str, str]]:
     if running.tls is not None:
         # Only the operator knows which authority and host name the certificate needs.
         url = next((f"ticketing+unix://{a.path}" for a in running.addresses if a.is_unix), None)
-    if settings.cluster is not None or client is None or url is None:
+    is_restricted = any(secret.prefix for secret in settings.secrets[:1])
+    if settings.cluster is not None or client is None or url is None or is_restricted:
         return []
     line = f"TICKETING_URL={shlex.quote(url)} {client} run first-lock -- echo I hold first-lock"
     if (path := settings.secret_file) is not None:

@@ -1,4 +1,4 @@
-"""Reloads secret files and TLS files, on request and when they change.
+"""Reloads secret, access and TLS files, on request and when they change.
 
 Files are polled in a thread, so that a hung file system can't block the event loop. If a file can't
 be used, its old contents stay in use.
@@ -9,13 +9,19 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
+from ticketing_server.settings import access
+from ticketing_server.settings.access import Rule
+from ticketing_server.settings.secrets import Secret, read_secret_file
+from ticketing_server.settings.table import Settings
 from ticketing_server.settings.tls import TlsError
 
 POLL_S = 2.0
 _Value = TypeVar("_Value")
+_Keys = TypeVar("_Keys", str, tuple[Secret, ...])
 
 
 class Watched(Protocol):
@@ -37,6 +43,21 @@ async def watch(files: Watched) -> None:
 
 class _Failure(NamedTuple):
     reason: str
+
+
+class _Unusable(ValueError):
+    """Raised if a file can't be used. The message names the file."""
+
+
+def _read(path: Path, read: Callable[[Path], _Value]) -> _Value:
+    try:
+        return read(path)
+    except _Unusable:
+        raise
+    except OSError as error:
+        raise _Unusable(f"{path} can't be read: {error.strerror}") from None
+    except ValueError as error:
+        raise _Unusable(f"{path}: {error}") from None
 
 
 class SecretFile(Generic[_Value]):
@@ -79,11 +100,9 @@ class SecretFile(Generic[_Value]):
 
     def _look(self) -> _Value | _Failure:
         try:
-            return self._read(self._path)
-        except OSError as error:
-            return _Failure(f"{self._path} can't be read: {error.strerror}")
-        except ValueError as error:
-            return _Failure(f"{self._path}: {error}")
+            return _read(self._path, self._read)
+        except _Unusable as error:
+            return _Failure(str(error))
 
     def _handle(self, found: _Value | _Failure) -> None:
         self._handled, self._polled = found, None
@@ -91,6 +110,91 @@ class SecretFile(Generic[_Value]):
             self._failed(found.reason)
         else:
             self._use(found)
+
+
+class Access(NamedTuple):
+    """The clients' secrets with their prefixes, and the rules that these come from."""
+
+    secrets: tuple[Secret, ...]
+    rules: tuple[Rule, ...]
+
+
+class AccessFiles:
+    """Reloads the secret file and the access file as a pair.
+
+    It also makes sure that no edit, of whichever file, lets a restricted secret open more than its
+    keys.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        """Start with the files' contents in `settings`."""
+        self._in_use = Access(settings.secrets, settings.rules)
+        self._privileged = settings.privileged
+        self._has_rules = settings.access_file is not None
+        self._secret_file, self._access_file = (
+            path if path is not None and os.path.isfile(path) else None
+            for path in (settings.secret_file, settings.access_file)
+        )
+
+    def pair(self, use: Callable[[Access], None], failed: Callable[[str], None]) -> list[Watched]:
+        """Return the watcher for the two files, if one of them can be read again."""
+
+        def remember(found: Access) -> None:
+            self._in_use = found
+            use(found)
+
+        path = self._access_file or self._secret_file
+        return (
+            [] if path is None else [SecretFile(path, self._look, self._in_use, remember, failed)]
+        )
+
+    def guarded(
+        self, what: str, read: Callable[[Path], _Keys], use: Callable[[_Keys], None]
+    ) -> tuple[Callable[[Path], _Keys], Callable[[_Keys], None]]:
+        """Wrap `read` and `use` of the file that opens `what`, to keep restricted secrets out."""
+
+        def checked(path: Path) -> _Keys:
+            found = read(path)
+            if self._has_rules:
+                access.check_apart(self._in_use.secrets + self._next(), what, _values(found))
+            return found
+
+        def remember(found: _Keys) -> None:
+            self._privileged[what] = _values(found)
+            use(found)
+
+        return checked, remember
+
+    def _look(self, _: Path) -> Access:
+        secrets, rules = self._secrets(), self._rules()
+        if self._has_rules:
+            secrets = access.restrict(secrets, rules)
+            for what, values in self._privileged.items():
+                access.check_apart(secrets, what, values)
+        return Access(secrets, rules)
+
+    def _next(self) -> tuple[Secret, ...]:
+        """Return the secrets that are about to be loaded. One file may serve two settings."""
+        secrets, rules = self._in_use
+        with suppress(ValueError):
+            secrets = self._secrets()
+        with suppress(ValueError):
+            return access.restrict(secrets, self._rules())
+        with suppress(ValueError):
+            return access.restrict(secrets, rules)
+        return access.restrict(secrets, ())
+
+    def _secrets(self) -> tuple[Secret, ...]:
+        path = self._secret_file
+        return self._in_use.secrets if path is None else _read(path, read_secret_file)
+
+    def _rules(self) -> tuple[Rule, ...]:
+        path = self._access_file
+        return self._in_use.rules if path is None else _read(path, access.read_access_file)
+
+
+def _values(found: str | tuple[Secret, ...]) -> list[bytes]:
+    return [found.encode()] if isinstance(found, str) else [secret.value for secret in found]
 
 
 class CertificateFiles:

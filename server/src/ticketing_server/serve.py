@@ -30,7 +30,15 @@ from ticketing_server.driver.guard import guard
 from ticketing_server.driver.log import EventLog
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DISK
-from ticketing_server.reloading import CertificateFiles, SecretFile, Watched, watch
+from ticketing_server.reloading import (
+    Access,
+    AccessFiles,
+    CertificateFiles,
+    SecretFile,
+    Watched,
+    watch,
+)
+from ticketing_server.settings import access
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.secrets import (
     Secret,
@@ -39,7 +47,7 @@ from ticketing_server.settings.secrets import (
     read_token_file,
     weak_secrets,
 )
-from ticketing_server.settings.table import Settings
+from ticketing_server.settings.table import ADMINISTRATION, PAGES, PEER_PORT, Settings
 from ticketing_server.settings.tls import TlsReloader
 from ticketing_server.storage.directory import Refused
 from ticketing_server.table.reports import Event
@@ -66,7 +74,7 @@ out. The value is large to prevent this.
 _NOT_ALLOWED = frozenset((errno.EACCES, errno.EPERM, errno.EROFS))
 """Errors caused by missing permissions or a read-only file system. All other errors are reported as
 disk errors."""
-_Value = TypeVar("_Value")
+_Keys = TypeVar("_Keys", str, tuple[Secret, ...])
 
 
 class DiskError(Exception):
@@ -147,7 +155,7 @@ class Service:
 
     @property
     def addresses(self) -> tuple[Address, ...]:
-        """The addresses on which the server listens for version 4 clients.
+        """The addresses on which the server listens for clients of versions 4 and 5.
 
         If port 0 was requested, the address contains the port that the system assigned.
         """
@@ -223,7 +231,7 @@ class Service:
             sock.close()
 
     def reload(self) -> None:
-        """Reload secrets and TLS files.
+        """Reload secret, access and TLS files.
 
         If a file can't be read, log an error and keep using its old contents.
         """
@@ -254,18 +262,17 @@ class Service:
 
     def _watch_files(self) -> None:
         settings, keyring, admin = self.settings, self._keyring, self.admin
+        access_files = AccessFiles(settings)
 
         def failed(what: str, reason: str) -> None:
             self.log.always("error", "reload_failed", {"what": what}, text=reason)
 
         def secret_file(
-            what: str,
-            path: Path | None,
-            read: Callable[[Path], _Value],
-            in_use: _Value,
-            use: Callable[[_Value], None],
-        ) -> None:
+            what: str, opens: str, path: Path | None, read: Callable[[Path], _Keys], in_use: _Keys,
+            use: Callable[[_Keys], None],
+        ) -> None:  # fmt: skip
             if path is not None:
+                read, use = access_files.guarded(opens, read, use)
                 self._watched.append(SecretFile(path, read, in_use, use, partial(failed, what)))
 
         def certificates(what: str, changed: Callable[[], bool], load: Callable[[], None]) -> None:
@@ -276,25 +283,30 @@ class Service:
 
             self._watched.append(CertificateFiles(changed, reload, partial(failed, what)))
 
-        read, read_admin = read_secret_file, read_admin_secret_file
-        secret_file("secrets", settings.secret_file, read, settings.secrets, self._use_secrets)
-        path = settings.admin_secret_file
-        secret_file("admin", path, read_admin, settings.admin_secrets, self._use_admin_secrets)
+        self._watched += access_files.pair(self._use_access, partial(failed, "secrets"))
+        path, use = settings.admin_secret_file, self._use_admin_secrets
+        secret_file(
+            "admin", ADMINISTRATION, path, read_admin_secret_file, settings.admin_secrets, use
+        )
         path = settings.http_token_file
-        secret_file("token", path, read_token_file, settings.http_token, self._use_token)
+        secret_file("token", PAGES, path, read_token_file, settings.http_token, self._use_token)
         if (tls := self.tls) is not None:
             certificates("tls", tls.changed, lambda: self.server.replace_tls(tls.reload()))
         if admin is not None and admin.tls is not None:
             certificates("admin", admin.tls.changed, admin.tls.reload)
         if keyring is not None and (cluster := settings.cluster) is not None:
-            use = partial(self._use_cluster_secrets, keyring)
-            secret_file("peers", cluster.secret_file, read, cluster.secrets, use)
+            path, keep = cluster.secret_file, partial(self._use_cluster_secrets, keyring)
+            secret_file("peers", PEER_PORT, path, read_secret_file, cluster.secrets, keep)
             if cluster.tls is not None:
                 certificates("peers", keyring.changed, partial(self._reload_peer_tls, keyring))
 
-    def _use_secrets(self, secrets: tuple[Secret, ...]) -> None:
-        self.server.configure(self.server.limits, secrets)
-        self._log_secrets("secrets", secrets)
+    def _use_access(self, found: Access) -> None:
+        self.server.configure(self.server.limits, found.secrets)
+        for problem in access.without_rule(*found) if found.rules else ():
+            self.log.always("error", "settings", text=problem)
+        for warning in access.without_secret(*found):
+            self.log.always("warning", "settings", text=warning)
+        self._log_secrets("secrets", found.secrets)
 
     def _use_admin_secrets(self, secrets: tuple[Secret, ...]) -> None:
         self._console_actions.replace_secrets(secrets)

@@ -11,7 +11,8 @@
 
 Keyword arguments are settings, written with `_` instead of `-`. Their values are strings, as on the
 command line. Free ports are chosen automatically. With pytest, you can use the fixtures from
-`ticketing_server.pytest_plugin`.
+`ticketing_server.pytest_plugin`. To restrict secrets, pass `secret_file` and `access_file`; the
+value of `secret` has the name `default` in an access file.
 """
 
 from __future__ import annotations
@@ -198,7 +199,7 @@ class ServerThread(_TestServer):
         return self.call(lambda service: service.server.engine.counters())
 
     def reload(self) -> None:
-        """Reload secrets and TLS files, as SIGHUP does."""
+        """Reload secret, access and TLS files, as SIGHUP does."""
         self.call(lambda service: service.reload())
 
     def _main(self) -> None:

@@ -147,17 +147,18 @@ class Host:
         return peered
 
     def greet(
-        self, client: int = 1, connection: int = 1, version: int = 4, secret: bytes = SECRET
+        self, client: int = 1, connection: int = 1, secret: bytes = SECRET, **changes: Any
     ) -> Peered:
         """Open a connection and send a hello."""
         peered = self.open()
         fields: dict[str, Any] = {
-            "version": version,
+            "version": 4,
             "client_id": client,
             "connection": connection,
             "client_nonce": client_nonce(SPEC, bytes(16), connection),
             "label": b"test:1;python/0.1.0",
         }
+        fields |= changes
         fields["mac"] = mac(SPEC, secret, peered.greeting, fields)
         self.feed(peered, encode(SPEC, "client", "hello", fields))
         return peered

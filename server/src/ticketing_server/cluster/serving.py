@@ -1,9 +1,9 @@
 """Handles client requests on a node, either adding them to the log or rejecting them.
 
 The log and peers are handled in `node`. A connection is **served** if its requests go into the log.
-A version 4 connection is served if this node was the leader when it sent the welcome frame. Such a
-connection is closed when the node loses leadership. A version 3 connection stays open across leader
-changes, and is served whenever the node is the leader.
+A connection of version 4 or 5 is served if this node was the leader when it sent the welcome frame.
+Such a connection is closed when the node loses leadership. A version 3 connection stays open across
+leader changes, and is served whenever the node is the leader.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from ticketing_server.engine.base import PART_BYTES, ConnectionEngine, new_outpu
 from ticketing_server.engine.connections import Connection
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
-from ticketing_server.protocol.session import STANDALONE, Place, SessionFactory
+from ticketing_server.protocol.limits import SHARING_VERSION
+from ticketing_server.protocol.session import STANDALONE, Place, SessionFactory, Taken
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table import batches
 from ticketing_server.table.interface import Replies
@@ -26,6 +27,10 @@ from ticketing_server.table.link import Link
 
 UNKNOWN_SLOT = c.SLOT_STANDALONE
 _NOT_LEADING = "this node does not lead; nothing was done"
+_UPGRADE_PENDING = (
+    "limits and inspect need every node of the cluster to be upgraded and connected; nothing was"
+    " done"
+)
 DISK_FULL = "the disk is full"
 _VERSION_3 = 3
 UNDER_WAY_MAX = 128
@@ -115,6 +120,8 @@ class Serving(ConnectionEngine):
 
     def _receive(self, fed: Connection, link: Link, data: bytes) -> None:
         taken = fed.session.take(data, fed.out)
+        if fed.serves and self._term_version < SHARING_VERSION:
+            taken = self._refuse_sharing(fed, taken)
         commands = taken.commands
         if commands:
             if not fed.serves or (self._is_disk_full and self._is_alone):
@@ -127,6 +134,26 @@ class Serving(ConnectionEngine):
             self._speaking[link.number] = fed
         if taken.closing is not None:
             self._close(fed, taken.closing)
+
+    def _refuse_sharing(self, connection: Connection, taken: Taken) -> Taken:
+        """Answer the requests that old nodes couldn't read from the log, and return the others."""
+        refused = [command[1] for command in taken.commands if command[0] in wire.SHARING_OPS]
+        if not refused:
+            return taken
+        code = c.ERROR_UPGRADE_PENDING
+        self.errors[code] += len(refused)
+        connection.out += [wire.error(code, _UPGRADE_PENDING, request_id) for request_id in refused]
+        frames, kept, at = taken.frames, [], 0
+        while at < len(frames):
+            end = at + wire.HEADER_BYTES + (frames[at + 1] << 8 | frames[at + 2])
+            if frames[at] not in wire.SHARING_OPS:
+                kept.append(frames[at:end])
+            at = end
+        commands = [command for command in taken.commands if command[0] not in wire.SHARING_OPS]
+        return Taken(b"".join(kept), commands, taken.closing)
+
+    def _ignores_prefixes(self) -> bool:
+        return bool(self._leading) and self._term_version < SHARING_VERSION
 
     def _force_release(self, token: bytes, key: bytes) -> bool:
         if not self._leading or self._is_disk_full:
@@ -185,7 +212,7 @@ class Serving(ConnectionEngine):
         else:
             connection.serves = self._leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
         if connection.serves:
-            self._queue.add(batches.connect(link))
+            self._queue.add(batches.connect(link, self._term_version))
             if connection.peer.protocol != _VERSION_3:
                 self._direct[link.number] = connection
 
@@ -245,14 +272,13 @@ class Serving(ConnectionEngine):
             link = connection.link
             is_older = connection.peer.protocol == _VERSION_3 and link is not None
             if is_older and link is not None and not connection.closing:
-                connection.link = Link(0, link.number, link.client, leaves=link.leaves)
                 connection.serves = True
-                self._queue.add(batches.connect(connection.link))
+                self._queue.add(batches.connect(connection.new_link(link.client), table_version))
 
     def _lose(self) -> None:
         """Stop serving clients after losing leadership.
 
-        This closes the version 4 connections that were being served.
+        This closes the connections of version 4 or 5 that were being served.
         """
         self._leading = 0
         self._queue = TurnQueue()
@@ -267,7 +293,7 @@ class Serving(ConnectionEngine):
             )
             connection.told = self._leader_info.slot
             if connection.peer.protocol == _VERSION_3:
-                connection.link = Link(0, link.number, link.client, leaves=link.leaves)
+                connection.new_link(link.client)
                 # Send pending replies first. Otherwise, `undecided` would treat requests that
                 # already have a reply as unanswered.
                 self._say(connection, b"")

@@ -15,6 +15,7 @@ _LEVELS = {
     "leader_changed": "info",
     "leader_heard": "info",
     "in_cluster": "info",
+    "access_changed": "info",
     "table_version": "info",
     "upgrade_pending": "info",
 }

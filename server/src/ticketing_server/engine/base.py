@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Literal
 
-from ticketing_server.engine import queries
-from ticketing_server.engine.connections import CLOSE_REASONS, Connection, due_ns
+from ticketing_server.engine import admission, queries
+from ticketing_server.engine.connections import CLOSE_REASONS, Connection, due_ns, named
 from ticketing_server.engine.crowd import Crowd
 from ticketing_server.engine.interface import (
     Counters,
@@ -96,7 +96,7 @@ class ConnectionEngine(ABC):
         self._speaking: dict[int, Connection] = {}
         """The connections that have pending output in their `out` buffer."""
         self._direct: dict[int, Connection] = {}
-        """The open version 4 connections whose requests go to the lock table.
+        """The open connections of version 4 or 5 whose requests go to the lock table.
 
         Their frames need no translation in either direction.
         """
@@ -123,6 +123,10 @@ class ConnectionEngine(ABC):
     @abstractmethod
     def _force_release(self, token: bytes, key: bytes) -> bool:
         """Queue the forced release of an existing ticket, or return False if that is impossible."""
+
+    def _ignores_prefixes(self) -> bool:
+        """Return whether a new connection's requests would reach a table without access checks."""
+        return False
 
     def _is_owed_replies(self, connection: Connection) -> bool:
         """Return whether a closing connection is still waiting for replies to its requests."""
@@ -209,12 +213,16 @@ class ConnectionEngine(ABC):
         self._authority = self._authority._replace(
             secrets=Secrets(secrets), keepalive_s=limits.keepalive_s
         )
+        accepted = self._authority.secrets
         for connection in list(self._clients.values()):
-            if connection.secret_value not in self._authority.secrets:
+            if connection.secret_value not in accepted:
                 # The protocol has no `auth_failed` after the welcome. The client gets that error
                 # when it reconnects.
                 self._event("secret_removed", **named(connection))
                 self._close_with(connection, "secret_removed", b"")
+            elif accepted.prefix_of(connection.secret_value) != connection.prefix:
+                self._event("access_changed", **named(connection))
+                self._close_with(connection, "access_changed", b"")
 
     def drain(self, now_ns: int) -> None:
         """See `Engine.drain`."""
@@ -236,7 +244,11 @@ class ConnectionEngine(ABC):
             return None
         if welcome is None:
             return None
+        connection.identify(welcome, self._authority.secrets)
         rival = self._clients.get(welcome.client_id)
+        if text := admission.refusal(connection, rival, is_unchecked=self._ignores_prefixes()):
+            self._close(connection, Closing(c.ERROR_FORBIDDEN, text))
+            return None
         limit = self._limits.connections
         if rival is None and sum(self.welcomed.values()) >= limit:
             self._event("limit_reached", resource="connections", limit=limit)
@@ -246,7 +258,6 @@ class ConnectionEngine(ABC):
         if rival is not None:
             newer = welcome.number > rival.hello_number
             loser = rival if newer else connection
-            connection.label = welcome.label.decode("ascii", "replace")
             number = max(welcome.number, rival.hello_number)
             text = f"replaced by connection {number} of the same client"
             self._close(loser, Closing(c.ERROR_TAKEN_OVER, text))
@@ -255,12 +266,7 @@ class ConnectionEngine(ABC):
         return self._welcome(connection, welcome, now_ns)
 
     def _welcome(self, connection: Connection, welcome: Welcome, now_ns: int) -> Link:
-        link = Link(0, connection.number, welcome.client_id, leaves=connection.session.leaves)
-        connection.link = link
-        connection.hello_number = welcome.number
-        connection.label = welcome.label.decode("ascii", "replace")
-        connection.secret = welcome.secret
-        connection.secret_value = welcome.secret_value
+        link = connection.new_link(welcome.client_id)
         connection.heard_ns = now_ns
         self.handshaking.remove(connection)
         self._clients[welcome.client_id] = connection
@@ -378,7 +384,7 @@ class ConnectionEngine(ABC):
             del self.connections[connection.number]
             data = connection.last_bytes
             if connection.link is not None:
-                if connection.closing == "drained":
+                if connection.closing in ("drained", "access_changed"):
                     data = connection.session.farewell(self._authority.leader)
                 data = connection.session.render(connection.out) + data
             how = "now" if connection.closing == "slow_reader" else "linger"
@@ -491,15 +497,3 @@ class ConnectionEngine(ABC):
                 if connection is not None:
                     fields.update(label=connection.label, peer=connection.peer.address)
         self._events += events
-
-
-def named(connection: Connection) -> dict[str, object]:
-    """Return the fields that identify a connection in an event."""
-    fields: dict[str, object] = {"connection": connection.number, "peer": connection.peer.address}
-    if connection.label:
-        fields["label"] = connection.label
-    if connection.secret:
-        fields["secret"] = connection.secret
-    if connection.link is not None:
-        fields["client_id"] = int.from_bytes(connection.link.client, "big")
-    return fields

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from ticketing_server.engine.interface import Peer
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.session import ClientSession, Closing
+from ticketing_server.protocol.auth import Secrets
+from ticketing_server.protocol.session import ClientSession, Closing, Welcome
 from ticketing_server.table.link import Link
 
 LANGUAGES = frozenset(("c", "csharp", "go", "java", "javascript", "python", "ruby", "rust"))
@@ -18,6 +19,7 @@ CLOSE_REASONS = {
     c.ERROR_SLOW_READER: "slow_reader",
     c.ERROR_IDLE_TIMEOUT: "idle_timeout",
     c.ERROR_NOT_SERVING: "drained",
+    c.ERROR_FORBIDDEN: "forbidden",
 }
 """Maps each error code that closes a connection to its name in metrics and logs."""
 
@@ -38,6 +40,7 @@ class Connection:
         "out",
         "paused",
         "peer",
+        "prefix",
         "refusal",
         "secret",
         "secret_value",
@@ -58,6 +61,8 @@ class Connection:
         self.label = ""
         self.secret = ""
         self.secret_value = b""
+        self.prefix: bytes | None = None
+        """The start of every key that the client may use, or None if it may use none."""
         self.heard_ns = now_ns
         self.paused = False
         self.refusal: Closing | None = None
@@ -83,6 +88,24 @@ class Connection:
         self.due_ns = 0
         self.timer: dict[int, Connection] | None = None
 
+    def identify(self, welcome: Welcome, secrets: Secrets) -> None:
+        """Record who the client has proved to be."""
+        self.hello_number = welcome.number
+        self.label = welcome.label.decode()
+        self.secret = welcome.secret
+        self.secret_value = welcome.secret_value
+        self.prefix = secrets.prefix_of(welcome.secret_value)
+
+    def new_link(self, client: bytes) -> Link:
+        """Replace `link` with a link that the lock table doesn't know yet, and return it."""
+        if self.prefix is None:
+            raise AssertionError("a client without an access rule was admitted")
+        self.link = Link(
+            0, self.number, client, leaves=self.session.leaves, protocol=self.session.version,
+            label=self.label.encode(), prefix=self.prefix,
+        )  # fmt: skip
+        return self.link
+
     @property
     def language(self) -> str:
         """The programming language named in the client's label, or `other` if unknown."""
@@ -92,9 +115,21 @@ class Connection:
     @property
     def kind(self) -> tuple[int, str, str]:
         """The connection's metric labels: protocol version, transport and client language."""
-        return self.peer.protocol, self.peer.transport, self.language
+        return self.session.version, self.peer.transport, self.language
 
 
 def due_ns(connection: Connection) -> int:
     """Return the time at which the connection's timer fires."""
     return connection.due_ns
+
+
+def named(connection: Connection) -> dict[str, object]:
+    """Return the fields that identify a connection in an event."""
+    fields: dict[str, object] = {"connection": connection.number, "peer": connection.peer.address}
+    if connection.label:
+        fields["label"] = connection.label
+    if connection.secret:
+        fields["secret"] = connection.secret
+    if connection.link is not None:
+        fields["client_id"] = int.from_bytes(connection.link.client, "big")
+    return fields

@@ -41,7 +41,7 @@ It puts the longest queues first, and breaks ties by key.
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A client's address, transport and protocol version."""
+    """A client's address and transport, and the lowest protocol version of its listener."""
 
     transport: Literal["tcp", "tls", "unix"]
     address: str
@@ -189,8 +189,8 @@ class Counters:
     handshakes: int = 0
     """The number of handshakes in progress."""
     connections_closed: dict[str, int] = field(default_factory=dict)
-    """The number of closed connections by reason: `eof`, `drained`, `secret_removed`, or the name
-    of an error code."""
+    """The number of closed connections by reason: `eof`, `drained`, `secret_removed`,
+    `access_changed`, or the name of an error code."""
     handshake_failures: dict[str, int] = field(default_factory=dict)
     received_bytes: int = 0
     sent_bytes: int = 0
@@ -260,8 +260,8 @@ class Engine(Protocol):
         """Set new limits and secrets. Existing tickets and waiters are unaffected.
 
         If `secrets` is empty, clients authenticate with an empty string as their secret. The first
-        call to this method starts the restart grace period. Connections that authenticated with a
-        secret that isn't in `secrets` are closed.
+        call to this method starts the restart grace period. Connections are closed if their secret
+        isn't in `secrets`, or if its prefix has changed.
         """
 
     def drain(self, now_ns: int) -> None:

@@ -104,7 +104,7 @@ class StandaloneEngine(ConnectionEngine):
     def _receive(self, connection: Connection, link: Link, data: bytes) -> None:
         session = connection.session
         if isinstance(session, Session):
-            # From the end of the handshake, the inbox parses version 4 frames.
+            # From the end of the handshake, the inbox parses the frames.
             self._direct[link.number] = connection
             if unusual := self._inbox.feed(link.number, session.rest):
                 self._feed_unusual(connection, *unusual)
@@ -125,7 +125,7 @@ class StandaloneEngine(ConnectionEngine):
             self._speaking[fed.number] = fed
         if invalid:
             # The inbox only reports that the frame is invalid. Parse it here to find out why.
-            bad = wire.split(invalid, []).bad
+            bad = wire.split(invalid, [], fed.session.version).bad
             if bad is None:
                 raise AssertionError(f"the two frame parsers disagree about {invalid[:32]!r}")
             self._close(fed, Closing(c.ERROR_BAD_FRAME, bad.text, bad.request_id))

@@ -1,4 +1,4 @@
-"""Authentication for the version 4 handshake.
+"""Authentication for the handshake of versions 4 and 5.
 
 Computes and verifies the MACs that prove knowledge of a secret.
 """
@@ -26,10 +26,14 @@ class NamedSecret(Protocol):
     def value(self) -> bytes:
         """The secret itself, which is never shown."""
 
+    @property
+    def prefix(self) -> bytes | None:
+        """The start of every key that the secret gives access to, or None if it gives none."""
+
 
 def greeting(mode: int, slot: int, nonce: bytes) -> bytes:
     """Return the greeting: the 26 bytes that the server sends as soon as a client connects."""
-    versions = bytes((c.PROTOCOL_VERSION, c.PROTOCOL_VERSION))
+    versions = bytes((c.PROTOCOL_VERSION_MIN, c.PROTOCOL_VERSION))
     return c.GREETING_MAGIC + versions + bytes((mode, slot)) + nonce
 
 
@@ -57,6 +61,7 @@ class Secrets:
 
     def __init__(self, secrets: Sequence[NamedSecret]) -> None:
         self._secrets = [(secret.name, secret.value) for secret in secrets] or [("", b"")]
+        self._prefixes = {secret.value: secret.prefix for secret in secrets}
 
     @property
     def misfit(self) -> str:
@@ -68,6 +73,10 @@ class Secrets:
     def __contains__(self, value: bytes) -> bool:
         """Return whether a secret that was accepted earlier is one of these. Not constant-time."""
         return any(value == accepted for _, accepted in self._secrets)
+
+    def prefix_of(self, value: bytes) -> bytes | None:
+        """Return the key prefix of one of these secrets, or None if it has no access rule."""
+        return self._prefixes.get(value, b"")
 
     def match(self, given: bytes, expected: Callable[[bytes], bytes]) -> tuple[str, bytes] | None:
         """Return the name and value of the secret that produced a MAC, or None if none did.

@@ -1,8 +1,8 @@
 """Per-connection protocol handling: decodes commands and encodes replies, with no I/O.
 
-`Session` implements version 4, and `session_v3.SessionV3` implements version 3. The engine uses
-both through the `ClientSession` interface. The engine itself handles anything that involves time or
-other connections, such as connection takeover and limits.
+`Session` implements versions 4 and 5, and `session_v3.SessionV3` implements version 3. The engine
+uses both through the `ClientSession` interface. The engine itself handles anything that involves
+time or other connections, such as connection takeover, access and limits.
 """
 
 from __future__ import annotations
@@ -87,6 +87,8 @@ class ClientSession(Protocol):
     """The session interface that the engine uses, regardless of protocol version."""
 
     greeting: bytes
+    version: int
+    """The protocol version, which the client chooses in its hello."""
     rest: bytes
     """The bytes that have been received but not yet parsed."""
     leaves: bool
@@ -144,9 +146,9 @@ SessionFactory = Callable[[bytes, Place], ClientSession]
 
 
 class Session:
-    """A client session that uses protocol version 4."""
+    """A client session that uses protocol version 4 or 5."""
 
-    __slots__ = ("_entropy", "greeting", "rest")
+    __slots__ = ("_entropy", "greeting", "rest", "version")
 
     leaves = False
     silent_is_dead = True
@@ -154,6 +156,7 @@ class Session:
     def __init__(self, entropy: bytes, place: Place = STANDALONE) -> None:
         nonce, self._entropy = entropy[: auth.NONCE_BYTES], entropy[auth.NONCE_BYTES :]
         self.greeting = auth.greeting(place.mode, place.slot, nonce)
+        self.version = c.PROTOCOL_VERSION_MIN
         self.rest = b""
 
     def handshake(self, data: bytes, authority: Authority) -> Welcome | None:
@@ -167,8 +170,10 @@ class Session:
             self.rest = data
             return None
         if isinstance(read, int):
-            raise Closing(c.ERROR_BAD_VERSION, f"version must be {c.PROTOCOL_VERSION}")
+            text = f"version must be {c.PROTOCOL_VERSION_MIN} to {c.PROTOCOL_VERSION}"
+            raise Closing(c.ERROR_BAD_VERSION, text)
         hello, used = read
+        self.version = hello.version
         self.rest = data[used:]
         covered = hello.covered()
         matched = authority.secrets.match(
@@ -192,13 +197,13 @@ class Session:
     def take(self, data: bytes, out: list[bytes]) -> Taken:
         """Handle incoming request data; see `ClientSession.take`."""
         data = self.rest + data
-        commands, used, bad = wire.split(data, out)
+        commands, used, bad = wire.split(data, out, self.version)
         self.rest = b"" if bad else data[used:]
         closing = None if bad is None else Closing(c.ERROR_BAD_FRAME, bad.text, bad.request_id)
         return Taken(data[:used], commands, closing)
 
     def render(self, out: list[bytes]) -> bytes:
-        """Join the lock table's frames, which are already in the version 4 format."""
+        """Join the lock table's frames, which need no translation."""
         return b"".join(out)
 
     def last_words(self, closing: Closing) -> bytes:
@@ -218,5 +223,5 @@ class Session:
         return wire.leader(address)
 
     def undecided(self) -> bytes:
-        """Return b"", because a version 4 client resends its unanswered requests."""
+        """Return b"", because the client resends its unanswered requests."""
         return b""

@@ -85,6 +85,7 @@ class SessionV3:
         "rest",
     )
 
+    version = v3.PROTOCOL_VERSION
     leaves = True
     silent_is_dead = False
 
@@ -208,11 +209,11 @@ class SessionV3:
         return _HEADER.pack(op, len(request_id) + len(token)) + request_id + token
 
     def last_words(self, closing: Closing) -> bytes:
-        """Return the `rejected` handshake result if authentication failed, otherwise b"".
+        """Return the `rejected` handshake result if the secret was refused, otherwise b"".
 
         Version 3 has no other way to explain why a connection is being closed.
         """
-        if closing.code == c.ERROR_AUTH_FAILED:
+        if closing.code in (c.ERROR_AUTH_FAILED, c.ERROR_FORBIDDEN):
             return bytes((v3.VERDICT_REJECTED,))
         return b""
 

@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from importlib.util import find_spec
 from pathlib import Path
 
-from ticketing_server.settings import hints
+from ticketing_server.settings import access, hints
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.as_written import trimmed, unwrapped
 from ticketing_server.settings.cluster import (
@@ -82,7 +82,9 @@ def load(given: Given) -> Settings:
         loop=values["loop"],
         engine=values["engine"],
         ready_file=values["ready-file"],
+        access_file=values["access-file"],
     )
+    settings = _with_access(given, settings)
     settings = with_cluster_defaults(given, values, settings)
     check_data_dir(given, settings)
     check_cluster(given, settings)
@@ -118,6 +120,33 @@ def _http_listen(
 
 def _read_secrets(given: Given, path: Path | None) -> tuple[Secret, ...]:
     return secrets_of(given, path, "secret-file", SECRET_ENV, read_secret_file, tuple)
+
+
+def _with_access(given: Given, settings: Settings) -> Settings:
+    """Read the access file, if there is one, and give each secret its prefix."""
+    path = settings.access_file
+    if path is None:
+        return settings
+    called = given.called("access-file")
+    if not settings.secrets:
+        raise SettingsError(
+            f"{called} gives keys to secrets, but the server has none; set --secret-file too"
+        )
+    try:
+        rules = access.read_access_file(path)
+        secrets = access.restrict(settings.secrets, rules)
+        if problems := access.without_rule(secrets, rules):
+            raise ValueError("; ".join(problems))
+        for what, values in settings.privileged.items():
+            access.check_apart(secrets, what, values)
+    except OSError as error:
+        raise SettingsError(
+            f"{called} must be a file with lines of `name prefix` (got {shown(str(path))}: can't be"
+            f" read: {error.strerror})"
+        ) from None
+    except ValueError as error:
+        raise SettingsError(f"{called} {shown(str(path))}: {error}") from None
+    return replace(settings, secrets=secrets, rules=rules)
 
 
 def _read_admin_secrets(given: Given, path: Path | None) -> tuple[Secret, ...]:
@@ -215,6 +244,7 @@ def _is_installed(module: str) -> bool:
 
 def _warnings(given: Given, settings: Settings) -> list[str]:
     found = weak_secrets(settings.secrets) + cluster_warnings(settings)
+    found += access.without_secret(settings.secrets, settings.rules)
     if settings.secret_file is not None and settings.secret_file.stat().st_mode & 0o007:
         found.append(f"every user of this machine can read or write {settings.secret_file}")
     exposed = [a for a in settings.listen if not a.is_loopback] if settings.tls is None else []

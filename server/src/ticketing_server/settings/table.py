@@ -19,6 +19,7 @@ from ticketing_server.protocol.constants_gen import (
     KEEPALIVE_S_CLUSTER,
 )
 from ticketing_server.protocol.limits import Limits
+from ticketing_server.settings.access import Rule
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.settings.values import (
@@ -43,6 +44,9 @@ DEFAULT_ADMIN_PORT = 5229
 
 The server doesn't listen on this port unless the `admin-listen` setting includes it.
 """
+ADMINISTRATION = "administration (--admin-secret-file)"
+PAGES = "/status and the console (--http-token-file)"
+PEER_PORT = "the port for other nodes (--cluster-secret-file)"
 _DEFAULTS = Limits()
 _LISTEN = f"127.0.0.1:{DEFAULT_PORT}"
 _HTTP_LISTEN = f"127.0.0.1:{DEFAULT_HTTP_PORT}"
@@ -140,6 +144,12 @@ SETTINGS: tuple[Setting, ...] = (
         "secrets shared with clients, one line `name secret` for each, or a single secret without"
         " a name; you can also put one secret into TICKETING_SECRET",
         "ticketing.secret",
+    ),
+    _file_setting(
+        "access-file",
+        "the keys that each secret may use, one line `name prefix` for each, or `name *` for all"
+        " keys; without it, every secret may use all keys",
+        "ticketing.access",
     ),
     _file_setting(
         "tls-cert",
@@ -436,6 +446,9 @@ class Settings:
     engine: str = "auto"
     ready_file: Path | None = None
     warnings: tuple[str, ...] = ()
+    access_file: Path | None = None
+    rules: tuple[Rule, ...] = ()
+    """The rules in `access_file`. Their prefixes are also in `secrets`."""
 
     @property
     def mode(self) -> str:
@@ -443,3 +456,13 @@ class Settings:
         if self.cluster is not None:
             return "cluster"
         return "memory" if self.data_dir is None else "durable"
+
+    @property
+    def privileged(self) -> dict[str, list[bytes]]:
+        """The secrets that open more than keys, by what they open."""
+        cluster = () if self.cluster is None else self.cluster.secrets
+        return {
+            ADMINISTRATION: [secret.value for secret in self.admin_secrets],
+            PAGES: [self.http_token.encode()],
+            PEER_PORT: [secret.value for secret in cluster],
+        }

@@ -137,7 +137,7 @@ class Server:
             raise
 
     def configure(self, limits: Limits, secrets: Sequence[NamedSecret]) -> None:
-        """Set new limits and secrets. Only connections whose secret was removed are closed."""
+        """Set new limits and secrets. See `Engine.configure` for what that closes."""
         self.limits = limits
         self.engine.configure(limits, secrets, self.begin_turn())
 
