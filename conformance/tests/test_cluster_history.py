@@ -12,6 +12,7 @@ from ticketing_conformance.cluster.history import (
     Mark,
     faults,
     first_grants_ms,
+    most_holders,
     order_faults,
     parse,
     percentile,
@@ -106,3 +107,23 @@ def test_percentiles(percent: int, expected: float) -> None:
 def test_a_summary_is_short() -> None:
     assert summary(["x"] * 12).endswith("; and 2 more")
     assert summary(["x"]) == "x"
+
+
+def semaphore(*spans: tuple[int, int], limit: int = 2) -> list[Holding]:
+    return [Holding(f"c{n}", ("k",), n, *span, limit=limit) for n, span in enumerate(spans, 10)]
+
+
+def test_a_semaphore_may_have_as_many_holders_as_its_limit() -> None:
+    holdings = semaphore((0, 100), (10, 20), (20, 30), (30, 200), (100, 150))
+    assert faults(of(*holdings)) == []
+    assert most_holders(holdings) == 2
+
+
+def test_one_holder_too_many() -> None:
+    (found,) = faults(of(*semaphore((0, 100), (10, 21), (20, 30))))
+    assert found.startswith("k: 3 holders with a limit of 2: c10 (token 10), c11")
+
+
+def test_the_smallest_limit_counts() -> None:
+    (found,) = faults(of(A, *semaphore((150, 160), limit=9)))
+    assert "2 holders with a limit of 1" in found

@@ -8,13 +8,16 @@ import hmac
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from ticketing_spec import load_spec
+from ticketing_spec import load_spec, load_version
 from ticketing_spec.codec import (
+    Holder,
     Malformed,
     client_nonce,
     decode,
+    decode_holders,
     decode_preamble,
     encode,
+    encode_holders,
     encode_preamble,
     fingerprint,
     mac,
@@ -29,6 +32,7 @@ SIXTEEN = bytes(range(16))
 THIRTY_TWO = bytes(range(32))
 ONE = "0000000000000001"
 SET = f"{ONE} 00000000 00000001"
+OLDEST = "0000000000000005 ffff 00000102 02 c3a9 0000000000000006 0001 00000000 00"
 
 BY_HAND = [
     ("client", "hello",
@@ -47,6 +51,13 @@ BY_HAND = [
     ("client", "cancel", {"request_id": 6, "acquire_id": 4, "key": b"\0"},
      "43 0011 0000000000000006 0000000000000004 00"),
     ("client", "ping", {"echo": 0}, "50 0008 0000000000000000"),
+    ("client", "acquire_limited",
+     {"request_id": 1, "wait_ms": 2, "lease_ms": 3, "limit": 258, "key": b"k"},
+     "4d 0013 0000000000000001 00000002 00000003 0102 6b"),
+    ("client", "inspect", {"request_id": 1, "key": b"k"}, "51 0009 0000000000000001 6b"),
+    ("server", "holders",
+     {"request_id": 1, "holders": 2, "waiters": 3, "paused_ms": 4, "oldest": bytes.fromhex(OLDEST)},
+     "51 0034 0000000000000001 00000002 00000003 00000004 " + OLDEST),
     ("server", "welcome",
      {"role": 1, "keepalive_s": 5, "fingerprint": THIRTY_TWO, "proof": bytes(32), "leader": b"h:1"},
      "57 0046 01 0005 " + THIRTY_TWO.hex() + "00" * 32 + "683a31"),
@@ -110,6 +121,21 @@ def test_every_frame_was_written_by_hand() -> None:
         assert {(f.direction, f.name) for f in spec.frames} == {(r[0], r[1]) for r in rows}
 
 
+def test_holders_written_by_hand() -> None:
+    holders = [Holder(5, 0xFFFF, 258, "é".encode()), Holder(6, 1, 0, b"")]
+    assert encode_holders(holders) == bytes.fromhex(OLDEST)
+    assert decode_holders(SPEC, bytes.fromhex(OLDEST)) == holders
+
+
+def test_the_version_of_a_hello_decides_about_its_label() -> None:
+    hello = {**BY_HAND[0][2], "label": "müller café".encode()}
+    wire = encode(SPEC, "client", "hello", {**hello, "version": 5})
+    with pytest.raises(Malformed, match="printable ASCII without space"):
+        encode(SPEC, "client", "hello", hello)
+    with pytest.raises(Malformed, match="printable ASCII without space"):
+        decode(load_version(4), "client", wire)
+
+
 def test_greetings_written_by_hand() -> None:
     fields = {"min_version": 4, "max_version": 4, "mode": 0, "slot": 255, "nonce": SIXTEEN}
     wire = b"TICKET\x04\x04\x00\xff" + SIXTEEN
@@ -132,6 +158,11 @@ def _strategy(spec: Spec, field: Field) -> st.SearchStrategy[object]:
     if field.type == "keys":
         key = st.lists(st.sampled_from(allowed), min_size=1, max_size=128).map(bytes)
         return st.sets(key, min_size=field.min, max_size=field.max).map(sorted)
+    if field.type == "holders":
+        label = st.text(st.characters(exclude_categories=["Cc", "Cs"]), max_size=16).map(str.encode)
+        token, limit = st.integers(0, 2**64 - 1), st.integers(1, 0xFFFF)
+        holder = st.builds(Holder, token, limit, st.integers(0, 2**32 - 1), label)
+        return st.lists(holder, max_size=field.max).map(encode_holders)
     if field.type in ("label", "text"):
         allowed = list(range(0x21, 0x7F))
     size = field.max if field.is_tail else field.size
@@ -204,7 +235,7 @@ def test_a_stream_is_cut_into_whole_frames(
         ("client", f"53 0015 {SET} 03 01 61 01 62", "body", "keys", "not in"),
         ("client", f"53 0016 {SET} 02 01 61 01 62 00", "body", "keys", "leaves 1"),
         ("server", "44 0009 0000000000000007 04", "body", "reason", "not a known drop"),
-        ("server", "45 0009 0000000000000007 0c", "body", "code", "not a known error"),
+        ("server", "45 0009 0000000000000007 0d", "body", "code", "not a known error"),
     ],
 )  # fmt: skip
 def test_each_refusal_says_where_and_why(

@@ -17,7 +17,7 @@ BREAKING = {
     "a field's type": ACQUIRE_WAIT + "|" + '{ name = "wait_ms", type = "u16", unit = "ms"',
     "an op": 'op = "X"\nname = "extend"|op = "Y"\nname = "extend"',
     "a limit": '"key_bytes_max", value = 128|"key_bytes_max", value = 120',
-    "an error's code": "code = 11|code = 12",
+    "an error's code": "code = 11|code = 13",
     "an error that closes": "closes = false, retry = \"none\"|closes = true, retry = \"none\"",
     "a hashed text": "TICKETING/NONCE|TICKETING/nonce",
     "a hash": '"seed:16", "connection:u64"|"connection:u64", "seed:16"',
@@ -112,3 +112,20 @@ def test_a_copy_that_says_nothing_of_its_state(
 
 def test_the_copy_in_the_repository_takes_the_present_spec() -> None:
     assert main(["diff"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("change", "code"),
+    [
+        ('name = "inspect"\nsince = 5|name = "inspect"', 1),
+        ('"upgrade_pending", since = 5,|"upgrade_pending",', 1),
+        ("utf8_since = 5|utf8_since = 4", 1),
+        (BREAKING["a limit"], 1),
+        ('op = "M"|op = "N"', 0),
+    ],
+)
+def test_version_4_is_compared_with_its_released_copy(
+    files: tuple[Path, Path], change: str, code: int
+) -> None:
+    edit(files[0], change)
+    assert main(["diff", "--spec", str(files[0])]) == code

@@ -11,14 +11,21 @@ from typing import Any
 
 import pytest
 from ticketing_spec import kaitai, load_spec
-from ticketing_spec.codec import Value
+from ticketing_spec.codec import Holder, Value, encode_holders
 from ticketing_spec.vectors import Vector, malformed_vectors, preamble_vectors, valid_vectors
 
 SPEC = load_spec()
 CLASSES = {"client": "ClientFrame", "server": "ServerFrame"}
 # Errors that the Kaitai parser can't detect, because it doesn't check key order or the characters
 # in a label.
-BEYOND = {"unsorted-keys", "signed-order", "doubled-key", "bad-label"}
+BEYOND = {
+    "unsorted-keys",
+    "signed-order",
+    "doubled-key",
+    "bad-ascii-label",
+    "bad-utf8-label",
+    "bad-holder-label",
+}
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +47,10 @@ def read_field(holder: Any, name: str) -> Value:
     got = getattr(holder, name)
     if name == "keys":
         return [entry.key for entry in got.keys]
+    if name == "oldest":
+        return encode_holders(
+            Holder(h.token, h.limit, h.remaining_ms, h.label) for h in got.holders
+        )
     return got.value if hasattr(got, "value") else got
 
 

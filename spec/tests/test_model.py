@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from ticketing_spec import SpecError, load_spec
+from ticketing_spec import SpecError, load_spec, load_version
 from ticketing_spec.__main__ import main
 
 SPEC = load_spec()
@@ -19,6 +19,9 @@ def test_sizes_follow_from_the_fields() -> None:
         ("client", "release"): (17, 144),
         ("client", "extend"): (21, 148),
         ("client", "cancel"): (17, 144),
+        ("client", "acquire_limited"): (19, 146),
+        ("client", "inspect"): (9, 136),
+        ("server", "holders"): (20, 1284),
         ("server", "welcome"): (67, 327),
         ("server", "granted"): (20, 20),
         ("server", "leader"): (0, 260),
@@ -30,6 +33,15 @@ def test_sizes_follow_from_the_fields() -> None:
     assert load_spec("version3").preamble("greeting").fixed_bytes == 28
     tails = [f.tail for f in SPEC.frames_of("client") if f.tail and f.tail.type == "keys"]
     assert len(tails) == 1
+
+
+def test_version_4_lacks_what_came_later() -> None:
+    older = load_version(4)
+    added = {f.name for f in SPEC.frames} - {f.name for f in older.frames}
+    assert added == {"acquire_limited", "inspect", "holders"}
+    assert (older.version, older.errors[-1].code) == (4, 11)
+    with pytest.raises(SpecError, match="the spec has no version 6; expected 4 to 5"):
+        load_version(6)
 
 
 def test_names_that_there_are_not() -> None:
@@ -48,7 +60,7 @@ def test_names_that_there_are_not() -> None:
 def test_the_spec_covers_what_it_has_to() -> None:
     assert len({r.area for r in SPEC.requirements}) > 30
     assert {m.name for m in SPEC.machines} >= {"server_connection", "waiter", "ticket"}
-    assert [e.code for e in SPEC.errors] == list(range(1, 12))
+    assert [e.code for e in SPEC.errors] == list(range(1, 13))
     assert SPEC.enum("error").name_of(7) == "taken_over"
     assert SPEC.enum("role").name_of(9) is None
 

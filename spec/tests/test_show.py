@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from ticketing_spec import load_spec, show
+from ticketing_spec import load_version, show
 from ticketing_spec.__main__ import main
 from ticketing_spec.model import SPEC_DIR, Spec, SpecError
 from ticketing_spec.vectors import Vector, malformed_vectors, valid_vectors
 
-SPECS = [load_spec(), load_spec("version3")]
+SPECS = [load_version(version) for version in (5, 4, 3)]
 
 
 def listed(spec: Spec) -> list[Vector]:
@@ -16,7 +16,7 @@ def listed(spec: Spec) -> list[Vector]:
     return made + [v for d in ("client", "server") for v in malformed_vectors(spec, d)]
 
 
-@pytest.mark.parametrize("spec", SPECS, ids=["v4", "v3"])
+@pytest.mark.parametrize("spec", SPECS, ids=["v5", "v4", "v3"])
 def test_no_byte_is_left_out_and_broken_ones_are_named(spec: Spec) -> None:
     for vector in listed(spec):
         rows = list(show.rows(spec, vector.direction, vector.wire or b""))

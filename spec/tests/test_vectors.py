@@ -5,6 +5,7 @@ Their format must also be simple enough to parse with 30 lines of code.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import shutil
 import subprocess
@@ -13,14 +14,14 @@ from pathlib import Path
 
 import jsonschema
 import pytest
-from ticketing_spec import codec, load_spec
+from ticketing_spec import codec, load_version
 from ticketing_spec.codec import Malformed, Value
 from ticketing_spec.model import SPEC_DIR, Spec
 from ticketing_spec.samples import FLAGS
 from ticketing_spec.spoil import decode_any
 
 VECTORS = SPEC_DIR / "vectors"
-SPECS = {4: load_spec(), 3: load_spec("version3")}
+SPECS = {version: load_version(version) for version in (5, 4, 3)}
 KINDS = ("preambles", "hashes", "client", "server", "client-malformed", "server-malformed")
 FILES = [f"v{version}-{kind}" for version in SPECS for kind in KINDS]
 HEAD = {"id", "frame", "hash", "dir", "flags", "why", "wire", "error", "layer", "answer", "result"}
@@ -64,6 +65,13 @@ ALL = {stem: read(stem) for stem in FILES}
 def test_no_file_is_missing_or_strange() -> None:
     assert {p.stem for p in VECTORS.glob("*.vec")} == set(FILES)
     assert {p.stem for p in (VECTORS / "json").glob("*.json")} == set(FILES)
+
+
+def test_the_released_vectors_keep_their_content() -> None:
+    """The hash is that of the files of commit cab426a, without their first lines."""
+    files = sorted(VECTORS.glob("v4-*.vec"))
+    content = b"".join(path.read_bytes().partition(b"\n")[2] for path in files)
+    assert hashlib.sha256(content).hexdigest()[:16] == "f06d71269f66833b"
 
 
 def test_ids_are_unique_and_flags_explained() -> None:
@@ -168,6 +176,9 @@ def test_every_field_has_its_edges(version: int) -> None:
                 assert {field.min, field.max} <= got, (frame.name, field.name)
                 if field.type == "u64":
                     assert {e for e in EDGES if e >= field.min} <= got
+            elif field.type == "holders":
+                counts = {len(codec.decode_holders(spec, v)) for v in got}
+                assert {field.min, field.max} <= counts
             elif field.is_tail and field.type != "keys":
                 sizes = {len(v) for v in got if isinstance(v, bytes)}
                 assert {field.min, field.max} <= sizes

@@ -61,7 +61,7 @@ def _pieces(stream: bytes, size: int) -> list[bytes]:
 
 @pytest.mark.parametrize("size", [1400, 97])
 @pytest.mark.slow
-def test_every_valid_vector_of_version_4(dissect: Dissect, size: int) -> None:
+def test_every_valid_vector_of_version_5(dissect: Dissect, size: int) -> None:
     spec = load_spec()
     clients, servers = _valid(spec, "client"), _valid(spec, "server")
     greeting = _greeting(spec)
@@ -108,7 +108,15 @@ def test_version_3_with_its_answer_and_verdict(dissect: Dissect) -> None:
 @pytest.mark.slow
 def test_broken_headers_and_sets_are_marked(dissect: Dissect, direction: str) -> None:
     spec = load_spec()
-    marked = ("length-less", "length-more", "unknown-op", "short-set", "over-set", "empty-key")
+    marked = (
+        "length-less",
+        "length-more",
+        "unknown-op",
+        "short-set",
+        "over-set",
+        "empty-key",
+        "short-holder",
+    )
     broken = [v for v in malformed_vectors(spec, direction) if v.error in marked]
     # Send each frame in its own TCP segment, because the dissector can't decode the rest of a
     # segment after a malformed frame.

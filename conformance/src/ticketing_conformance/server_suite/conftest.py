@@ -6,6 +6,7 @@ import os
 import secrets
 import shlex
 from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -131,10 +132,11 @@ def shared_server(
     """
     refuse_given_server(pytestconfig)
 
-    def start(*flags: str) -> StartedServer:
-        if flags not in _own_servers:
-            _own_servers[flags] = start_server(*flags)
-        return _own_servers[flags]
+    def start(*flags: str, **options: Any) -> StartedServer:
+        settings = (flags, frozenset(options.items()))
+        if settings not in _own_servers:
+            _own_servers[settings] = start_server(*flags, **options)
+        return _own_servers[settings]
 
     return start
 
@@ -164,7 +166,8 @@ def refuse_given_server(config: pytest.Config) -> None:
 def connect(server: Server) -> Iterator[Connect]:
     """Return a function that creates and connects a raw client.
 
-    By default, clients connect to the shared server. They are closed after the test.
+    By default, clients connect to the shared server and speak version 4. They are closed after the
+    test.
     """
     clients: list[RawClient] = []
 
@@ -175,6 +178,12 @@ def connect(server: Server) -> Iterator[Connect]:
     yield open_client
     for client in clients:
         client.close()
+
+
+@pytest.fixture
+def connect5(connect: Connect) -> Connect:
+    """Like `connect`, but the clients speak version 5."""
+    return partial(connect, version=5)
 
 
 @pytest.fixture

@@ -15,14 +15,23 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import pytest
-from ticketing_spec import load_spec
-from ticketing_spec.codec import Malformed, client_nonce, decode, encode, mac, proof
+from ticketing_spec.codec import (
+    Holder,
+    Malformed,
+    client_nonce,
+    decode,
+    decode_holders,
+    encode,
+    mac,
+    proof,
+)
 
-SPEC = load_spec()
+from ticketing_conformance.streams import spec_of, the_spec
+
+SPEC = the_spec()
 
 GREETING_BYTES = 26
 HEADER_BYTES = 3
-PROTOCOL_VERSION = 4
 WAIT_FOREVER = 0xFFFFFFFF
 NEVER_A_TOKEN = 0xFFFFFFFFFFFFFFFF
 """A token that is never issued, so a release request that uses it has no effect."""
@@ -40,6 +49,15 @@ class Frame(NamedTuple):
 
     name: str
     fields: dict[str, Any]
+
+
+class Inspection(NamedTuple):
+    """The reply to an inspect request."""
+
+    holders: int
+    waiters: int
+    paused_ms: int
+    oldest: list[Holder]
 
 
 @dataclass(frozen=True)
@@ -233,7 +251,10 @@ class RawConnection:
 
 
 class RawClient(RawConnection):
-    """A raw connection that supports the version 4 handshake and assigns request ids."""
+    """A raw connection that speaks version 4 or 5, and assigns request ids.
+
+    A frame from the server that its version lacks fails the test.
+    """
 
     def __init__(
         self,
@@ -244,8 +265,10 @@ class RawClient(RawConnection):
         connection: int = 1,
         label: bytes = LABEL,
         first_id: int = 1,
+        version: int = 4,
     ) -> None:
         super().__init__(target)
+        self.spec = spec_of(version)
         self.secret = secret
         self.client_id = secrets.randbits(64) if client_id is None else client_id
         self.connection = connection
@@ -256,7 +279,7 @@ class RawClient(RawConnection):
     def hello_fields(self) -> dict[str, Any]:
         """Return the fields of a valid hello frame for this connection."""
         fields: dict[str, Any] = {
-            "version": PROTOCOL_VERSION,
+            "version": self.spec.version,
             "client_id": self.client_id,
             "connection": self.connection,
             "client_nonce": self.nonce,
@@ -286,16 +309,21 @@ class RawClient(RawConnection):
         *keys: bytes,
         wait_ms: int = 0,
         lease_ms: int = 60_000,
+        limit: int = 1,
         request_id: int | None = None,
     ) -> int:
         """Send an acquire request for one or more keys, and return its request id."""
         request_id = self.new_id() if request_id is None else request_id
-        self.send_bytes(acquire_bytes(request_id, *keys, wait_ms=wait_ms, lease_ms=lease_ms))
+        self.send_bytes(
+            acquire_bytes(request_id, *keys, wait_ms=wait_ms, lease_ms=lease_ms, limit=limit)
+        )
         return request_id
 
-    def hold(self, *keys: bytes, lease_ms: int = 60_000, wait_ms: int = WAIT_FOREVER) -> int:
+    def hold(
+        self, *keys: bytes, lease_ms: int = 60_000, wait_ms: int = WAIT_FOREVER, limit: int = 1
+    ) -> int:
         """Acquire one or more keys, wait for the grant, and return the token."""
-        request_id = self.acquire(*keys, wait_ms=wait_ms, lease_ms=lease_ms)
+        request_id = self.acquire(*keys, wait_ms=wait_ms, lease_ms=lease_ms, limit=limit)
         token: int = self.expect("granted", request_id)["token"]
         return token
 
@@ -327,6 +355,17 @@ class RawClient(RawConnection):
         self.send("cancel", request_id=request_id, acquire_id=acquire_id, key=key)
         return request_id
 
+    def send_inspect(self, key: bytes) -> int:
+        request_id = self.new_id()
+        self.send("inspect", request_id=request_id, key=key)
+        return request_id
+
+    def inspect(self, key: bytes) -> Inspection:
+        """Ask who holds a key, and wait for the reply."""
+        reply = self.expect("holders", self.send_inspect(key))
+        oldest = decode_holders(SPEC, reply["oldest"])
+        return Inspection(reply["holders"], reply["waiters"], reply["paused_ms"], oldest)
+
     def ping(self) -> None:
         """Send a ping and wait for the reply."""
         echo = secrets.randbits(64)
@@ -347,9 +386,14 @@ class RawClient(RawConnection):
         assert not self._inbox, f"unexpected frames: {self._inbox}"
 
 
-def acquire_bytes(request_id: int, *keys: bytes, wait_ms: int = 0, lease_ms: int = 60_000) -> bytes:
-    """Encode an `acquire` frame for one key, or an `acquire_set` frame for several."""
+def acquire_bytes(
+    request_id: int, *keys: bytes, wait_ms: int = 0, lease_ms: int = 60_000, limit: int = 1
+) -> bytes:
+    """Encode an `acquire`, `acquire_limited` or `acquire_set` frame, as the arguments need."""
     fields: dict[str, Any] = {"request_id": request_id, "wait_ms": wait_ms, "lease_ms": lease_ms}
+    if limit > 1:
+        (key,) = keys
+        return encode(SPEC, "client", "acquire_limited", fields | {"limit": limit, "key": key})
     if len(keys) == 1:
         return encode(SPEC, "client", "acquire", fields | {"key": keys[0]})
     return encode(SPEC, "client", "acquire_set", fields | {"keys": sorted(keys)})

@@ -40,6 +40,7 @@ class Server:
         first_id: int = 1,
         hello: bool = True,
         label: bytes = LABEL,
+        version: int = 4,
     ) -> RawClient:
         """Return a raw client connected to this server. The caller must close the client."""
         client = RawClient(
@@ -49,6 +50,7 @@ class Server:
             connection=connection,
             first_id=first_id,
             label=label,
+            version=version,
         )
         if hello:
             try:
@@ -65,7 +67,7 @@ class StartedServer(Server):
 
     running: RealServer = field(kw_only=True)
     folder: Path = field(kw_only=True)
-    """The directory that contains the server's Unix socket and secret file."""
+    """The directory that contains the server's Unix socket and files."""
 
     @property
     def pid(self) -> int:
@@ -99,7 +101,11 @@ class StartedServer(Server):
 
 
 def start_server(
-    *flags: str, secret: bytes = SECRET, secret_file: str | None = None
+    *flags: str,
+    secret: bytes = SECRET,
+    secret_file: str | None = None,
+    access_file: str | None = None,
+    durable: bool = False,
 ) -> StartedServer:
     """Start the reference server with the given flags, and wait until it is ready.
 
@@ -111,6 +117,11 @@ def start_server(
     if secret_file is not None:
         (folder / "secrets").write_text(secret_file)
         all_flags.append(f"--secret-file={folder / 'secrets'}")
+    if access_file is not None:
+        (folder / "access").write_text(access_file, encoding="utf-8")
+        all_flags.append(f"--access-file={folder / 'access'}")
+    if durable:
+        all_flags.append(f"--data-dir={folder / 'data'}")
     environment = {"TICKETING_SECRET": "" if secret_file else secret.decode()}
     listen = f"127.0.0.1:0,unix:{folder / 'socket'}"
     try:

@@ -6,8 +6,6 @@ it.
 
 from __future__ import annotations
 
-import socket
-import struct
 import time
 
 import pytest
@@ -15,31 +13,8 @@ import pytest
 from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, RawClient
+from ticketing_conformance.server_suite.reconnecting import again, cut
 from ticketing_conformance.server_suite.servers import StartedServer
-
-
-def again(connect: Connect, client: RawClient, **options: object) -> RawClient:
-    """Reconnect as the same client, with the next connection number."""
-    return connect(
-        client_id=client.client_id,
-        connection=client.connection + 1,
-        first_id=client.next_id,
-        **options,
-    )
-
-
-def cut(client: RawClient, how: str) -> None:
-    """Disconnect by closing, half-closing (`shutdown`) or resetting the connection.
-
-    With `shutdown`, also wait for the server to close its end.
-    """
-    if how == "reset":
-        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    elif how == "shutdown":
-        client.socket.shutdown(socket.SHUT_WR)
-        client.drain_until_end()
-    client.close()
-
 
 CUTS = ["close", "shutdown", "reset"]
 

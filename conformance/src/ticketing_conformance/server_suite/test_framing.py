@@ -16,14 +16,16 @@ from ticketing_conformance.server_suite.conftest import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import SPEC, RawClient, acquire_bytes
 from ticketing_conformance.server_suite.vector_groups import groups
+from ticketing_conformance.streams import spec_of
 
-FILES = vectors.files(SPEC)
-BY_FRAME = groups(FILES["v4-client"])
-BY_CASE = groups(FILES["v4-client-malformed"])
+BY_FRAME = {v: groups(list(vectors.valid_vectors(spec_of(v), "client"))) for v in (4, 5)}
+BY_CASE = {v: groups(list(vectors.malformed_vectors(spec_of(v), "client"))) for v in (4, 5)}
 
 REPLIES = {
     "acquire": {"granted", "timed_out", "overloaded", "error"},
     "acquire_set": {"granted", "timed_out", "overloaded", "error"},
+    "acquire_limited": {"granted", "timed_out", "overloaded", "error"},
+    "inspect": {"holders"},
     "release": {"released", "not_held", "error"},
     "extend": {"extended", "not_held", "error"},
     "cancel": {"cancelled", "error"},
@@ -31,11 +33,14 @@ REPLIES = {
 
 
 @requirement("REQ-FRAME-HEADER", "REQ-FRAME-TAIL", "REQ-FRAME-ECHO")
-@pytest.mark.parametrize("frame", [frame for frame in BY_FRAME if frame != "hello"])
-def test_every_good_request_is_answered(connect: Connect, frame: str) -> None:
+@pytest.mark.parametrize(
+    ("version", "frame"),
+    [(v, frame) for v in BY_FRAME for frame in BY_FRAME[v] if frame != "hello"],
+)
+def test_every_good_request_is_answered(connect: Connect, version: int, frame: str) -> None:
     """The server replies to every valid test vector for the given frame type."""
-    client = connect(first_id=1 << 40)
-    for vector in BY_FRAME[frame]:
+    client = connect(first_id=1 << 40, version=version)
+    for vector in BY_FRAME[version][frame]:
         assert vector.wire is not None
         client.send_bytes(vector.wire)
         if frame == "ping":
@@ -66,17 +71,19 @@ def give_back(client: RawClient, fields: dict[str, Any]) -> None:
     "REQ-CLOSING-REASON",
     "REQ-CLOSING-TEXT",
 )
-@pytest.mark.parametrize("case", sorted(BY_CASE))
-def test_every_malformed_frame_is_refused(connect: Connect, case: str) -> None:
+@pytest.mark.parametrize(
+    ("version", "case"), [(v, case) for v in BY_CASE for case in sorted(BY_CASE[v])]
+)
+def test_every_malformed_frame_is_refused(connect: Connect, version: int, case: str) -> None:
     """The server rejects every malformed test vector. Other connections are unaffected."""
     bystander = connect()
-    for vector in BY_CASE[case]:
+    for vector in BY_CASE[version][case]:
         assert vector.wire is not None
-        client = connect(hello=vector.what != "hello")
+        client = connect(hello=vector.what != "hello", version=version)
         # The server checks a hello frame's version before its length, so that newer clients get the
         # right error. If the test vector is only a header, append a version byte so that the server
         # reaches the length check.
-        more = b"\x04" if vector.what == "hello" and len(vector.wire) == 3 else b""
+        more = bytes([version]) if vector.what == "hello" and len(vector.wire) == 3 else b""
         client.send_bytes(vector.wire + more)
         if vector.layer == "stream":
             if check_cut_stream(client, vector):

@@ -1,4 +1,4 @@
-"""Tests the version 4 handshake and all of its failure modes."""
+"""Tests the handshake of versions 4 and 5, and all of its failure modes."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 from ticketing_spec.codec import digest
+from ticketing_spec.samples import UTF8_LABELS
+from ticketing_spec.spoil import BAD_UTF8_LABELS
 
 from ticketing_conformance.server_suite.codes import (
     AUTH_FAILED,
@@ -31,7 +33,8 @@ def test_the_greeting_comes_first_and_names_the_versions(connect: Connect) -> No
     greeting = connect(hello=False).greeting
     assert greeting[:6] == b"TICKET"
     low, high = greeting[6], greeting[7]
-    assert low <= 4 <= high
+    assert low <= 4
+    assert high >= 5
     mode, slot = greeting[8], greeting[9]
     assert (mode, slot == 255) in {(0, True), (1, False)}
 
@@ -75,6 +78,30 @@ def test_a_label_takes_printable_ascii_without_space(connect: Connect, bad: int)
     client = connect(hello=False)
     client.send_bytes(hello_bytes(client, label=bytes([bad]) + LABEL[1:]))
     client.expect_refusal(BAD_FRAME)
+
+
+@requirement("REQ-HELLO-UNICODE", "REQ-INSPECT-LABEL")
+def test_a_version_5_label_is_kept_as_it_is(connect5: Connect, key: bytes) -> None:
+    for label in UTF8_LABELS.values():
+        client = connect5(label=label.encode())
+        token = client.hold(key)
+        assert client.inspect(key).oldest[0].label == label.encode()
+        client.expect("released", client.release(key, token))
+
+
+@requirement("REQ-HELLO-UNICODE")
+def test_a_version_5_label_takes_utf8_without_control_characters(connect5: Connect) -> None:
+    for name, label in BAD_UTF8_LABELS.items():
+        client = connect5(hello=False)
+        client.send_bytes(hello_bytes(client, label=label))
+        client.expect_refusal(BAD_FRAME, about=name)
+
+
+@requirement("REQ-HELLO-MAC")
+def test_the_mac_covers_the_version(connect5: Connect) -> None:
+    client = connect5(hello=False)
+    client.send("hello", **client.hello_fields() | {"version": 4})
+    client.expect_refusal(AUTH_FAILED)
 
 
 @requirement("REQ-HELLO-MAC", "REQ-HELLO-DELAY")
@@ -138,7 +165,7 @@ def test_a_hello_of_another_connection_is_worthless(connect: Connect) -> None:
 
 
 @requirement("REQ-HELLO-VERSION")
-@pytest.mark.parametrize("version", [0, 1, 3, 5, 255])
+@pytest.mark.parametrize("version", [0, 1, 3, 6, 255])
 def test_a_version_out_of_range_is_refused_before_the_mac(connect: Connect, version: int) -> None:
     client = connect(hello=False)
     client.send_bytes(hello_bytes(client, version=version, mac=secrets.token_bytes(32)))
@@ -152,6 +179,8 @@ REQUESTS: list[tuple[str, dict[str, Any]]] = [
     ("extend", {"request_id": 1, "token": 1, "lease_ms": 1, "key": b"k"}),
     ("cancel", {"request_id": 1, "acquire_id": 1, "key": b"k"}),
     ("ping", {"echo": 1}),
+    ("acquire_limited", {"request_id": 1, "wait_ms": 0, "lease_ms": 1, "limit": 2, "key": b"k"}),
+    ("inspect", {"request_id": 1, "key": b"k"}),
 ]
 
 
@@ -160,7 +189,7 @@ REQUESTS: list[tuple[str, dict[str, Any]]] = [
 def test_before_the_welcome_only_a_hello_is_legal(
     connect: Connect, name: str, fields: dict[str, Any]
 ) -> None:
-    client = connect(hello=False)
+    client = connect(hello=False, version=5)
     client.send(name, **fields)
     client.expect_refusal(BAD_FRAME)
 
@@ -238,7 +267,7 @@ def hello_bytes(client: RawClient, **changed: Any) -> bytes:
     """
     fields = client.hello_fields()
     covered = {
-        "version": bytes([changed.get("version", 4)]),
+        "version": bytes([changed.get("version", fields["version"])]),
         "client_id": fields["client_id"].to_bytes(8, "big"),
         "connection": fields["connection"].to_bytes(4, "big"),
         "client_nonce": fields["client_nonce"],

@@ -115,11 +115,12 @@ class ClusterVerbs:
                 flags_of[int(own[1])] = (*flags_of.get(int(own[1]), ()), flag)
             else:
                 flags.append(flag)
+        has_file = any(flag.startswith("--secret-file=") for flag in flags)
         plan = Plan(
             slots=slots,
             flags=tuple(flags),
             flags_of=flags_of,
-            environment={"TICKETING_SECRET": SECRET.decode("ascii")},
+            environment={} if has_file else {"TICKETING_SECRET": SECRET.decode("ascii")},
             listen_v3=listen_v3 == 1,
             network=network == 1,
             disks=disks,
