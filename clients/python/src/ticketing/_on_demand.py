@@ -25,3 +25,13 @@ def on_demand(
         return value
 
     return get, lambda: sorted({*namespace, *sources})
+
+
+class ModuleOnDemand:
+    """Stands in for a module that only annotations name, so that they can still be evaluated."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __getattr__(self, member: str) -> object:
+        return getattr(__import__(self._name), member)

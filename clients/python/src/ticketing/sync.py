@@ -18,7 +18,7 @@ from __future__ import annotations
 import contextlib
 import os
 import weakref
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -28,7 +28,7 @@ from ticketing._core.arguments import FOREVER, Duration, Forever, check_exclusiv
 from ticketing._core.keys import Key
 from ticketing._driver import Driver
 from ticketing._host import current_owner
-from ticketing._on_demand import on_demand
+from ticketing._on_demand import ModuleOnDemand, on_demand
 from ticketing._options import Options
 from ticketing._runner import Order, Runner, Start, Undo
 from ticketing._sync_ticket import Ticket
@@ -52,9 +52,9 @@ if TYPE_CHECKING:
     from ticketing._interfaces import SyncClientLike as ClientLike
     from ticketing._interfaces import SyncSharingClientLike as SharingClientLike
     from ticketing._interfaces import SyncTicketLike as TicketLike
-    from ticketing._options import OnEvent
     from ticketing._tls import TlsOptions
 else:
+    ssl = ModuleOnDemand("ssl")
     __getattr__, __dir__ = on_demand(
         globals(),
         ClientLike="ticketing._interfaces:SyncClientLike",
@@ -299,12 +299,12 @@ def connect(
     lease: Duration | None = None,
     wait_timeout: Duration | Forever | None = None,
     auto_extend: bool | None = None,
-    tls: ssl.SSLContext | TlsOptions | None = None,
+    tls: ssl.SSLContext | ticketing.TlsOptions | None = None,
     fingerprint: str | bytes | None = None,
     connect_for: Duration = 0,
     reply_timeout: Duration = c.CLIENT_REPLY_TIMEOUT_MS / 1000,
     release_on_close: bool = True,
-    on_event: OnEvent | None = None,
+    on_event: Callable[[ticketing.Event], None] | None = None,
     client_id: int | None = None,
     seed: bytes | None = None,
     label: str | bytes | None = None,
