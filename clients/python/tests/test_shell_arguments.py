@@ -58,12 +58,12 @@ def test_the_quick_reading_of_a_run_agrees_with_argparse() -> None:
     parts = [
         *("a", "b a", "-n", "--no-wait", "-w 2", "--wait=1m", "-E 0", "--conflict-exit-code 9"),
         *("--lease 2s", "--lease 1ms", "--at-least 3", "--kill-after=4", "--kill-after", "-h=1"),
-        *("-c x", "--command -x", "-- y -n"),
+        *("-c x", "--command -x", "-- y -n", "-s", "-x", "--limit 2", "--quiet"),
     ]
     lines = [f"run {' '.join(chosen)}".split() for chosen in itertools.product(parts, repeat=3)]
     read = [(words, request) for words in lines if (request := plain_run(words))]
     assert len(read) > 100
-    for words, request in read[::3]:
+    for words, request in read[::5]:
         assert request == parse(words), words
 
 
@@ -113,6 +113,13 @@ def test_keys_are_shown_as_text() -> None:
         ("run k --wait -5s -- x", "--wait"),
         ("run k --wait 5s --no-wait -- x", "not allowed with argument -w/--wait"),
         ("run k --conflict-exit-code 256 -- x", "takes a number from 0 to 255 (got '256')"),
+        ("run k --limit 0 -- x", "--limit: takes a number from 1 to 65534 (got '0')"),
+        ("acquire k --limit 65535", "--limit: takes a number from 1 to 65534"),
+        ("run k --limit 2 -s -- x", "not allowed with argument --limit"),
+        ("run k -s -x -- x", "not allowed with argument -s/--shared"),
+        ("run a b --limit 1 -- x", "--limit takes one key"),
+        ("run a b -s -- x", "--shared takes one key"),
+        ("inspect", "required: KEY"),
         ("bench --callers 0", "--callers: takes a number from 1 to 10,000 (got '0')"),
         ("bench --duration 1ms", "--duration: must be at least 0.1s (got 1ms)"),
         (f"run {'k' * 129} -- x", "the key has 129 bytes: the limit is 128"),

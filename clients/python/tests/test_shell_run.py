@@ -92,16 +92,6 @@ def test_a_held_key(server: ServerThread) -> None:
         assert finish(server.url, *words).returncode == 0
 
 
-def test_paused_grants_are_not_reported_as_a_holder() -> None:
-    with ServerThread(restart_grace="1h") as paused:
-        for words in (("run", "注文/42", "-n", "-c", "true"), ("acquire", "注文/42", "--no-wait")):
-            done = finish(paused.url, *words)
-            assert done.returncode == 75
-            assert "'注文/42' is not available" in done.stderr
-            assert "paused" in done.stderr
-            assert "is held" not in done.stderr
-
-
 def test_several_keys_are_one_set(server: ServerThread) -> None:
     script = 'echo "$TICKETING_KEY"; echo "$TICKETING_KEYS"; read done'
     with (
@@ -166,7 +156,7 @@ def test_a_killed_run_leaves_the_rest_of_its_minimum_time_to_the_lease() -> None
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
 def test_a_signal_ends_the_wait(server: ServerThread, number: signal.Signals) -> None:
     with ticketing.sync.connect(server.url) as client, client.acquire("busy"):
-        run = Run(server.url, ["busy"], "true")
+        run = Run(server.url, ["busy", "--quiet"], "true")
         wait_until(lambda: server.counters().waiters_attached == 1)
         run.process.send_signal(number)
         assert run.end() == (-number, "")

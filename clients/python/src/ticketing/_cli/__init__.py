@@ -1,7 +1,8 @@
 """The `ticketing` command, which runs other commands while holding a key.
 
 `arguments` turns the command line into `requests`, and `outcomes` defines messages and exit codes.
-`calls` contains the one-shot subcommands, such as `acquire` and `release`.
+`calls` contains the one-shot subcommands, such as `acquire` and `release`. `waiting` says who holds
+a key.
 
 `ticketing run` consists of two processes, which talk over a `channel`. The user starts the `front`,
 which takes signals and shares the `terminal`. Its child, the `keeper`, runs the `command` while a

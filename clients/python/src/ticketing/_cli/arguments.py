@@ -20,6 +20,7 @@ from ticketing._cli.requests import (
     AnyRequest,
     BenchRequest,
     ExtendRequest,
+    InspectRequest,
     PingRequest,
     ReleaseRequest,
     RunRequest,
@@ -28,6 +29,7 @@ from ticketing._cli.requests import (
     exit_code_of,
     key_of,
     key_set,
+    limit_of,
     shell_command,
     split,
 )
@@ -42,7 +44,7 @@ environment:
   TICKETING_URL               the servers (default ticketing://127.0.0.1:5225)
   TICKETING_SECRET            the secret that clients and servers share
   TICKETING_SECRET_FILE       a file with the secret, if TICKETING_SECRET is unset
-  TICKETING_NAME              what the server's logs call this client
+  TICKETING_NAME              what logs and `ticketing inspect` call this client
   TICKETING_CA_FILE           for TLS: the CA certificates to trust
   TICKETING_CLIENT_CERT_FILE  for TLS: this client's certificate
   TICKETING_CLIENT_KEY_FILE   for TLS: this client's private key
@@ -65,6 +67,10 @@ def parse(words: Sequence[str]) -> AnyRequest:
         raise UsageError(f"there is no command after --; try: {_suggestion(given['keys'])}")
     if "keys" in given and name != "bench":
         given["keys"] = key_set(given["keys"])
+        del given["exclusive"]
+        if len(given["keys"]) > 1 and (given["limit"] or given["shared"]):
+            flag = "--shared" if given["shared"] else "--limit"
+            raise UsageError(f"{flag} takes one key: several keys are a set, which is exclusive")
     if name != "run" and command:
         raise UsageError(f"only ticketing run takes a command after -- (got {command[0]!r})")
     if given.pop("no_wait", False):
@@ -73,6 +79,7 @@ def parse(words: Sequence[str]) -> AnyRequest:
         return RunRequest(command=command, **given)
     requests = {
         "acquire": AcquireRequest,
+        "inspect": InspectRequest,
         "extend": ExtendRequest,
         "release": ReleaseRequest,
         "ping": PingRequest,
@@ -113,6 +120,9 @@ def parser() -> argparse.ArgumentParser:
     _add_run(commands)
     _add_acquire(commands)
     _add_extend_and_release(commands)
+    inspect = commands.add_parser("inspect", help="show who holds a key, and how many wait")
+    inspect.add_argument("key", metavar="KEY", type=_checked(key_of), help="1 to 128 bytes")
+    _add_json(inspect)
     ping = commands.add_parser("ping", help="check that a server responds")
     _add_json(ping)
     _add_bench(commands)
@@ -127,9 +137,9 @@ def _add_run(commands: argparse._SubParsersAction[_Parser]) -> None:
         " Several keys are acquired together, as one set.",
         usage="ticketing run KEY ... [OPTION ...] -- COMMAND [ARGUMENT ...]\n"
         "       ticketing run KEY ... [OPTION ...] -c LINE",
-        epilog="The exit code is the command's own, or: 64 wrong usage, 69 no server, 75 KEY was"
-        " not obtained, 76 the ticket was lost, 77 the server refused the secret, 126 the command"
-        " can't be started, 127 there is no such command.",
+        epilog="The exit code is the command's own, or: 64 wrong usage, 69 no server grants"
+        " keys, 75 others have KEY, 76 the ticket was lost, 77 the server refused the secret or"
+        " KEY, 126 the command can't be started, 127 there is no such command.",
     )
     _add_key_and_waiting(run)
     run.add_argument(
@@ -211,6 +221,25 @@ def _add_key_and_waiting(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "keys", metavar="KEY", nargs="+", type=_checked(key_of), help="1 to 128 bytes"
     )
+    sharing = parser.add_mutually_exclusive_group()
+    sharing.add_argument(
+        "--limit",
+        metavar="COUNT",
+        type=_checked(limit_of),
+        help="share the key, with at most this many holders in all",
+    )
+    sharing.add_argument(
+        "-s", "--shared", action="store_true", help="share the key with any number of readers"
+    )
+    sharing.add_argument(
+        "-x", "--exclusive", action="store_true", help="don't share the key (the default)"
+    )
+    parser.add_argument(
+        "-q",
+        "--quiet",
+        action="store_true",
+        help="print no warnings, and don't say who has the key",
+    )
     waiting = parser.add_mutually_exclusive_group()
     _add_duration(waiting, "-w --wait", None, "give up if the key is not free by then")
     waiting.add_argument(
@@ -222,7 +251,7 @@ def _add_key_and_waiting(parser: argparse.ArgumentParser) -> None:
         metavar="CODE",
         type=_checked(exit_code_of),
         default=int(Exit.NOT_OBTAINED),
-        help="the exit code if the key was not obtained (default %(default)s)",
+        help="the exit code if others have the key (default %(default)s)",
     )
 
 

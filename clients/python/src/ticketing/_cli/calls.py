@@ -1,4 +1,4 @@
-"""The `acquire`, `extend`, `release` and `ping` subcommands.
+"""The `acquire`, `extend`, `release`, `inspect` and `ping` subcommands.
 
 They are meant for scripts that can't use `ticketing run`.
 """
@@ -13,8 +13,16 @@ from collections.abc import Callable
 from types import FrameType
 
 import ticketing.sync
-from ticketing._cli.outcomes import CONNECT_FOR_S, Exit, not_obtained, report, say
-from ticketing._cli.requests import AcquireRequest, ExtendRequest, PingRequest, ReleaseRequest
+from ticketing._cli.holder import obtain
+from ticketing._cli.outcomes import CONNECT_FOR_S, Exit, report
+from ticketing._cli.requests import (
+    AcquireRequest,
+    CallRequest,
+    ExtendRequest,
+    InspectRequest,
+    PingRequest,
+    ReleaseRequest,
+)
 from ticketing.errors import TicketingError, WaitTimeoutError
 
 _ADOPT_LEASE_S = 1.0
@@ -47,7 +55,7 @@ def _on_ending_signals(action: Callable[[int, FrameType | None], None] | signal.
         signal.signal(number, action)
 
 
-def call(request: AcquireRequest | ExtendRequest | ReleaseRequest | PingRequest) -> int:
+def call(request: CallRequest) -> int:
     """Run a subcommand and return its exit code, or -N if interrupted by signal N."""
     _on_ending_signals(_interrupt)
     try:
@@ -58,19 +66,17 @@ def call(request: AcquireRequest | ExtendRequest | ReleaseRequest | PingRequest)
         return -interruption.number
     except TicketingError as error:
         if isinstance(error, WaitTimeoutError) and isinstance(request, AcquireRequest):
-            say(not_obtained(request.keys, error))
             return request.conflict_exit_code
         return report(error)
     return Exit.OK
 
 
-def _call(
-    client: ticketing.sync.Client,
-    request: AcquireRequest | ExtendRequest | ReleaseRequest | PingRequest,
-) -> None:
+def _call(client: ticketing.sync.Client, request: CallRequest) -> None:
     match request:
         case AcquireRequest():
             _acquire(client, request)
+        case InspectRequest():
+            _inspect(client, request)
         case ExtendRequest(reference, lease):
             client.adopt(reference, lease=lease).hand_over()
         case ReleaseRequest(reference):
@@ -83,9 +89,19 @@ def _call(
             print(json.dumps({"milliseconds": milliseconds}) if as_json else text)
 
 
+def _inspect(client: ticketing.sync.Client, request: InspectRequest) -> None:
+    from ticketing._cli.waiting import as_fields, as_text
+
+    found = client.inspect(request.key)
+    if request.as_json:
+        print(json.dumps({"key": os.fsdecode(request.key), **as_fields(found)}))
+    else:  # The terminal's encoding may lack the characters of another client's name.
+        encoding = getattr(sys.stdout, "encoding", None) or "utf-8"
+        print(as_text(request.key, found).encode(encoding, "backslashreplace").decode(encoding))
+
+
 def _acquire(client: ticketing.sync.Client, request: AcquireRequest) -> None:
-    wait = ticketing.FOREVER if request.wait is None else request.wait
-    ticket = client.acquire_set(request.keys, lease=request.lease, wait_timeout=wait)
+    ticket = obtain(client, request)
     # Ignore termination signals from here on. Exiting before the ticket's reference is printed
     # would leave the key locked, and the caller would be unable to release it.
     _on_ending_signals(signal.SIG_IGN)

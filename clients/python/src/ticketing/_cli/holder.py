@@ -3,14 +3,53 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from threading import Thread
+from threading import Event, Thread
 
 from ticketing._cli.outcomes import CONNECT_FOR_S
-from ticketing._cli.requests import RunRequest
+from ticketing._cli.requests import AcquireRequest, RunRequest
+from ticketing.errors import WaitTimeoutError
 from ticketing.sync import FOREVER, Client, Ticket, connect
 
 _RELEASE_S = 2.0
 """How many seconds to wait for the reply to a release request."""
+_ANNOUNCE_S = 0.25
+"""After how many seconds of waiting the user learns who holds the key."""
+
+
+def obtain(client: Client, request: AcquireRequest | RunRequest) -> Ticket:
+    """Acquire the request's keys.
+
+    If other clients have them, say so and raise WaitTimeoutError.
+    """
+
+    def take(seconds: float | None) -> Ticket:
+        wait = FOREVER if seconds is None else seconds
+        keys, lease = request.keys, request.lease
+        if len(keys) > 1:
+            return client.acquire_set(keys, lease=lease, wait_timeout=wait)
+        return client.acquire(
+            keys[0], lease=lease, wait_timeout=wait, limit=request.limit, shared=request.shared
+        )
+
+    def announce_wait() -> None:
+        while not ended.wait(_ANNOUNCE_S):
+            from ticketing._cli.waiting import announce
+
+            if announce(client, request, ended.is_set):
+                return
+
+    ended = Event()
+    if request.wait != 0 and not request.quiet:
+        Thread(target=announce_wait, daemon=True).start()
+    try:
+        return take(request.wait)
+    except WaitTimeoutError as error:
+        refusal = error
+    finally:
+        ended.set()
+    from ticketing._cli.waiting import explain_or_retry
+
+    return explain_or_retry(client, request, refusal, lambda: take(0))
 
 
 class Holder:
@@ -25,11 +64,10 @@ class Holder:
 
     def _hold(self, request: RunRequest, wake: Callable[[], None]) -> None:
         try:
-            self._client = connect(connect_for=CONNECT_FOR_S, lease=request.lease, auto_extend=True)
+            self._client = connect(connect_for=CONNECT_FOR_S, auto_extend=True)
             if self._is_closed:
                 return
-            wait = FOREVER if request.wait is None else request.wait
-            self.ticket = self._client.acquire_set(request.keys, wait_timeout=wait)
+            self.ticket = obtain(self._client, request)
             wake()
             self.ticket.wait_lost()
         except BaseException as error:

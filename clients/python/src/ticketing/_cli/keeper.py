@@ -17,7 +17,7 @@ from ticketing._cli.channel import Channel, Message
 from ticketing._cli.command import Command
 from ticketing._cli.descendants import LOOK_S, Descendants
 from ticketing._cli.holder import Holder, release
-from ticketing._cli.outcomes import Exit, not_obtained, report, say, shown
+from ticketing._cli.outcomes import Exit, report, say, shown
 from ticketing._cli.requests import RunRequest
 from ticketing._cli.signals import ENDING, TERMINATING, Signals, send_to_group
 from ticketing._cli.stderr import stderr_in_background
@@ -82,8 +82,7 @@ class _Keeper:
                 assert holder.error is not None
                 raise holder.error
             return self._hold(holder.ticket)
-        except WaitTimeoutError as error:
-            say(not_obtained(self._request.keys, error))
+        except WaitTimeoutError:
             return self._request.conflict_exit_code
         except TicketingError as error:
             return report(error)

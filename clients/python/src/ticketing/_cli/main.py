@@ -9,18 +9,18 @@ import sys
 from collections.abc import Sequence
 
 from ticketing import _log
-from ticketing._cli.outcomes import Exit, say, say_warning
+from ticketing._cli.outcomes import Exit, say, say_error, say_warning
 from ticketing._cli.requests import AnyRequest, BenchRequest, RunRequest, UsageError, plain_run
 
 
 def main(words: Sequence[str] | None = None) -> int:
     """Run the `ticketing` command and return its exit code. `words` defaults to `sys.argv[1:]`."""
-    _log.sink = say_warning
     try:
         request = _read(sys.argv[1:] if words is None else words)
     except UsageError as error:
         say(error)
         return Exit.USAGE
+    _log.sink = say_error if getattr(request, "quiet", False) else say_warning
     if isinstance(request, BenchRequest):
         from ticketing._cli.bench import bench
 

@@ -12,7 +12,6 @@ from ticketing._core.keys import Key
 from ticketing.errors import (
     AuthError,
     ConnectionFailedError,
-    HeldError,
     InvalidArgumentError,
     LostError,
     NotHeldError,
@@ -65,34 +64,32 @@ def report(error: TicketingError) -> Exit:
     return exit_for(error)
 
 
-def not_obtained(keys: Iterable[Key], error: WaitTimeoutError) -> str:
-    """Explain why the keys were not granted.
-
-    The server's reply doesn't say whether anyone holds them, so the message doesn't either.
-    """
-    if error.__cause__ is not None:
-        return f"the wait for {shown(keys)} ended: {error.__cause__}"
-    when = "" if isinstance(error, HeldError) else " after the wait"
-    return (
-        f"{shown(keys)} is not available{when}: either another client is ahead, or the server has"
-        " paused grants after a restart or restore"
-    )
-
-
 def shown(keys: Iterable[Key]) -> str:
-    """Quote keys for a message, escaping control characters, direction marks and invalid bytes."""
+    """Quote keys or names for a message."""
+    return ", ".join(f"'{escaped(key)}'" for key in keys)
+
+
+def escaped(text: str | bytes) -> str:
+    """Escape control characters, direction marks and invalid bytes."""
     unsafe = r"[\x00-\x1f\x7f-\x9f\\\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\udc80-\udcff]"
 
     def escape(found: re.Match[str]) -> str:
         return repr(found[0].encode(errors="surrogateescape"))[2:-1]
 
-    texts = (key if isinstance(key, str) else key.decode(errors="surrogateescape") for key in keys)
-    return ", ".join(f"'{re.sub(unsafe, escape, text)}'" for text in texts)
+    if isinstance(text, bytes):
+        text = text.decode(errors="surrogateescape")
+    return re.sub(unsafe, escape, text)
 
 
 def say_warning(level: str, text: str) -> None:
     """Print a line of the client's log, if it is a warning or an error."""
     if level in ("warning", "error"):
+        say(text)
+
+
+def say_error(level: str, text: str) -> None:
+    """Print a line of the client's log, if it is an error."""
+    if level == "error":
         say(text)
 
 

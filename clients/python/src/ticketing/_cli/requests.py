@@ -10,6 +10,7 @@ from ticketing._cli.durations import seconds_of
 from ticketing._cli.outcomes import Exit
 from ticketing._core.arguments import shown_key, wire_key, wire_set
 from ticketing._core.keys import Key
+from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 
 LEASE_MIN_S = 1.0
@@ -34,6 +35,9 @@ class RunRequest(NamedTuple):
     at_least: float = 0
     kill_after: float = 5
     conflict_exit_code: int = Exit.NOT_OBTAINED
+    limit: int | None = None
+    shared: bool = False
+    quiet: bool = False
 
 
 class AcquireRequest(NamedTuple):
@@ -43,6 +47,16 @@ class AcquireRequest(NamedTuple):
     lease: float
     wait: float | None
     conflict_exit_code: int
+    as_json: bool
+    limit: int | None
+    shared: bool
+    quiet: bool
+
+
+class InspectRequest(NamedTuple):
+    """The arguments to `ticketing inspect`."""
+
+    key: Key
     as_json: bool
 
 
@@ -77,9 +91,8 @@ class BenchRequest(NamedTuple):
     as_json: bool
 
 
-AnyRequest = (
-    RunRequest | AcquireRequest | ExtendRequest | ReleaseRequest | PingRequest | BenchRequest
-)
+CallRequest = AcquireRequest | InspectRequest | ExtendRequest | ReleaseRequest | PingRequest
+AnyRequest = RunRequest | CallRequest | BenchRequest
 
 
 def split(words: Sequence[str]) -> tuple[list[str], tuple[str, ...]]:
@@ -124,11 +137,26 @@ def exit_code_of(text: str) -> int:
     return int(text)
 
 
+def limit_of(text: str) -> int:
+    """Return a word as a limit. Raise ValueError if it is invalid."""
+    is_number = text.isascii() and text.isdigit() and len(text) <= 5
+    if not (is_number and 1 <= int(text) <= c.HOLDER_LIMIT_MAX):
+        raise ValueError(f"takes a number from 1 to {c.HOLDER_LIMIT_MAX} (got {text!r})")
+    return int(text)
+
+
+_RUN_FLAGS: dict[str, tuple[str, object]] = {
+    **dict.fromkeys(("-n", "--no-wait"), ("wait", 0)),
+    **dict.fromkeys(("-s", "--shared"), ("shared", True)),
+    **dict.fromkeys(("-x", "--exclusive"), ("shared", False)),
+    **dict.fromkeys(("-q", "--quiet"), ("quiet", True)),
+}
 _RUN_OPTIONS: dict[tuple[str, ...], tuple[str, Callable[[str], object]]] = {
     ("-c", "--command"): ("command", shell_command),
     ("-w", "--wait"): ("wait", duration_of),
     ("-E", "--conflict-exit-code"): ("conflict_exit_code", exit_code_of),
     ("--lease",): ("lease", lambda text: duration_of(text, LEASE_MIN_S)),
+    ("--limit",): ("limit", limit_of),
     ("--at-least",): ("at_least", duration_of),
     ("--kill-after",): ("kill_after", duration_of),
 }
@@ -151,8 +179,8 @@ def plain_run(words: Sequence[str]) -> RunRequest | None:
                 while rest and not rest[0].startswith("-"):
                     keys.append(key_of(rest.pop(0)))
                 given.append(("keys", key_set(keys)))
-            elif (word := rest.pop(0)) in ("-n", "--no-wait"):
-                given.append(("wait", 0))
+            elif (word := rest.pop(0)) in _RUN_FLAGS:
+                given.append(_RUN_FLAGS[word])
             else:
                 flag, equals, value = word.partition("=")
                 ((name, read),) = (row for flags, row in _RUN_OPTIONS.items() if flag in flags)
@@ -163,5 +191,9 @@ def plain_run(words: Sequence[str]) -> RunRequest | None:
         return None
     fields = dict(given)
     if len(fields) < len(given) or not {"keys", "command"} <= fields.keys():
+        return None
+    if "limit" in fields and "shared" in fields:
+        return None
+    if len(fields["keys"]) > 1 and ("limit" in fields or fields.get("shared")):
         return None
     return RunRequest(**fields)
