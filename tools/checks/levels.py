@@ -122,10 +122,25 @@ class Levels:
         # Starting the frameworks takes minutes, which CI can't spare.
         yield replace(self._pytest("slow/integrations", "integrations/tests"), builds=CLIENTS)
         yield from self._slow()
+        yield from self._compatibility()
         yield from self._divisible()
         yield self._server_suite()
         yield from self.tests()
         yield from self._quick()
+
+    def _compatibility(self) -> Iterator[Part]:
+        """The released clients against both servers, and the clients against the released one."""
+
+        def released(side: str, report: str, *words: str) -> Command:
+            folder = f"--report=conformance/report/{report}"
+            return python("tools.compatibility", side, "--require-all", folder, *words)
+
+        clients = released("clients", "released-clients")
+        yield Part("compatibility/clients", [clients], slots=CORES, builds=CLIENTS)
+        clients = released("clients", "released-clients-ticketingd", f"--daemon={DAEMON}")
+        yield replace(_daemon_part("compatibility/ticketingd", clients), builds=CLIENTS)
+        server = released("server", "released-server")
+        yield Part("compatibility/server", [server], slots=CORES, builds=CLIENTS)
 
     def _quick(self) -> Iterator[Part]:
         yield from self.lint()

@@ -46,6 +46,7 @@ from ticketing_conformance.suites.kaitai import KaitaiBroken, compile_parser
 from ticketing_conformance.suites.wireshark import WiresharkMissing, captured_of, disagreements
 
 SERVER_SUITE_DIR = Path(__file__).parent / "server_suite"
+RELEASED_SUITE = "released"
 REPORT_DIR = HARNESS_DIR / "report"
 # Test cases spend most of their time waiting, so use more workers than cores.
 WORKERS_PER_CORE = 6
@@ -236,11 +237,13 @@ def prove_mutants(options: argparse.Namespace) -> int:
 
 
 def default_suites() -> list[str]:
-    """Return all suites except `cluster`.
+    """Return all suites except `cluster` and `released`.
 
-    The cluster suite is timing-sensitive, so it must run on an otherwise idle machine.
+    The cluster suite is timing-sensitive, so it must run on an otherwise idle machine. The other
+    one needs the released server.
     """
-    return [suite for suite in suite_paths() if suite != CLUSTER_SUITE] + [SERVER_SUITE]
+    apart = (CLUSTER_SUITE, RELEASED_SUITE)
+    return [suite for suite in suite_paths() if suite not in apart] + [SERVER_SUITE]
 
 
 def chosen_suites(options: argparse.Namespace) -> list[str]:

@@ -133,7 +133,7 @@ class Language:
         except OSError as error:
             raise AdapterBroken(f"{' '.join(self.command)}: {error}") from None
         hello = adapter.hello()
-        digest = the_spec().digest
+        digest = os.environ.get("TICKETING_CONFORMANCE_DIGEST") or the_spec().digest
         if hello.digest != digest:
             adapter.kill()
             raise AdapterBroken(
