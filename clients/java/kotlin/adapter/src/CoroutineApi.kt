@@ -4,6 +4,7 @@ import io.github.ticketingproject.ClientBuilder
 import io.github.ticketingproject.Key
 import io.github.ticketingproject.Ticket
 import io.github.ticketingproject.TicketingClient
+import io.github.ticketingproject.TicketingException
 import io.github.ticketingproject.kotlin.CoroutineClient
 import io.github.ticketingproject.kotlin.CoroutineTicket
 import io.github.ticketingproject.kotlin.connect
@@ -27,6 +28,16 @@ class CoroutineApi : Api {
 
     override fun ping(client: TicketingClient) = call { CoroutineClient(client).ping() }
 
+    override fun inspect(
+        client: TicketingClient,
+        key: String,
+    ) = call { CoroutineClient(client).inspect(key) }
+
+    override fun inspectKey(
+        client: TicketingClient,
+        key: Key,
+    ) = call { CoroutineClient(client).inspectKey(key) }
+
     override fun close(client: TicketingClient) = call { CoroutineClient(client).close() }
 
     override fun acquire(
@@ -34,7 +45,9 @@ class CoroutineApi : Api {
         key: String,
         fields: Fields,
     ) = call {
-        CoroutineClient(client).acquire(key, fields.lease, fields.wait, fields.autoExtend).java
+        with(fields) {
+            CoroutineClient(client).acquire(key, lease, wait, autoExtend, limit, shared).java
+        }
     }
 
     override fun tryAcquire(
@@ -42,7 +55,9 @@ class CoroutineApi : Api {
         key: String,
         fields: Fields,
     ) = call {
-        CoroutineClient(client).tryAcquire(key, fields.lease, fields.autoExtend)?.java
+        with(fields) {
+            CoroutineClient(client).tryAcquire(key, lease, autoExtend, limit, shared)?.java
+        }
     }
 
     override fun acquireSet(
@@ -50,6 +65,7 @@ class CoroutineApi : Api {
         keys: List<String>,
         fields: Fields,
     ) = call {
+        fields.refuseSharing()
         CoroutineClient(client).acquireSet(keys, fields.lease, fields.wait, fields.autoExtend).java
     }
 
@@ -58,7 +74,14 @@ class CoroutineApi : Api {
         keys: List<Key>,
         fields: Fields,
     ) = call {
-        CoroutineClient(client).acquireKeys(keys, fields.lease, fields.wait, fields.autoExtend).java
+        with(fields) {
+            if (has("keys")) {
+                refuseSharing()
+                CoroutineClient(client).acquireKeys(keys, lease, wait, autoExtend)
+            } else {
+                CoroutineClient(client).acquireKey(keys[0], lease, wait, autoExtend, limit, shared)
+            }
+        }.java
     }
 
     override fun adopt(
@@ -75,8 +98,10 @@ class CoroutineApi : Api {
         fields: Fields,
         body: Body,
     ) = call {
-        CoroutineClient(client).withTicket(key, fields.lease, fields.wait, fields.autoExtend) {
-            body.runWith(it)
+        with(fields) {
+            CoroutineClient(client).withTicket(key, lease, wait, autoExtend, limit, shared) {
+                body.runWith(it)
+            }
         }
     }
 
@@ -139,3 +164,12 @@ private suspend fun Body.runWith(ticket: CoroutineTicket) {
 private val Fields.lease get() = Options.duration(this, "lease").getOrNull()?.toKotlinDuration()
 private val Fields.wait get() = Options.duration(this, "wait").getOrNull()?.toKotlinDuration()
 private val Fields.autoExtend get() = if (has("auto_extend")) flag("auto_extend") else null
+private val Fields.limit get() = if (has("limit")) Options.limit(this) else null
+private val Fields.shared get() = flag("shared")
+
+/** The calls for sets have no parameters for a limit or for sharing. */
+private fun Fields.refuseSharing() {
+    if (limit != null || shared) {
+        throw TicketingException(TicketingException.Kind.INVALID_ARGUMENT, "a set is exclusive")
+    }
+}

@@ -1,6 +1,7 @@
 package io.github.ticketingproject.adapter;
 
 import io.github.ticketingproject.ClientBuilder;
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.Ticket;
 import io.github.ticketingproject.TicketingClient;
@@ -24,6 +25,10 @@ public interface Api {
     TicketingClient open(ClientBuilder builder) throws Exception;
 
     void ping(TicketingClient client) throws Exception;
+
+    Inspection inspect(TicketingClient client, String key) throws Exception;
+
+    Inspection inspectKey(TicketingClient client, Key key) throws Exception;
 
     void close(TicketingClient client) throws Exception;
 

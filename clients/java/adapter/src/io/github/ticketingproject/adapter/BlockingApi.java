@@ -1,6 +1,7 @@
 package io.github.ticketingproject.adapter;
 
 import io.github.ticketingproject.ClientBuilder;
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.Ticket;
 import io.github.ticketingproject.TicketingClient;
@@ -19,6 +20,16 @@ final class BlockingApi implements Api {
     @Override
     public void ping(TicketingClient client) throws Exception {
         client.ping();
+    }
+
+    @Override
+    public Inspection inspect(TicketingClient client, String key) throws Exception {
+        return client.inspect(key);
+    }
+
+    @Override
+    public Inspection inspectKey(TicketingClient client, Key key) throws Exception {
+        return client.inspectKey(key);
     }
 
     @Override

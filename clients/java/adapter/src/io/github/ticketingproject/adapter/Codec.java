@@ -2,13 +2,16 @@ package io.github.ticketingproject.adapter;
 
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.wire.Checks;
 import io.github.ticketingproject.wire.Frames;
 import io.github.ticketingproject.wire.Greeting;
+import io.github.ticketingproject.wire.Holders;
 import io.github.ticketingproject.wire.Malformed;
 import io.github.ticketingproject.wire.Proofs;
 import io.github.ticketingproject.wire.Reply;
 import io.github.ticketingproject.wire.ReplyReader;
+import java.util.Arrays;
 import java.util.Map;
 
 /** Implements the harness's codec commands using the client's own encoders and decoders. */
@@ -64,6 +67,10 @@ final class Codec {
         long token = fields.number("token", 0);
         return switch (frame) {
             case "acquire" -> Frames.acquire(id, wait, lease, fields.bytes("key"));
+            case "acquire_limited" ->
+                    Frames.acquireLimited(
+                            id, wait, lease, (int) fields.number("limit"), fields.bytes("key"));
+            case "inspect" -> Frames.inspect(id, fields.bytes("key"));
             case "acquire_set" -> Frames.acquireSet(id, wait, lease, fields.list("keys"));
             case "release" -> Frames.release(id, token, fields.bytes("key"));
             case "extend" -> Frames.extend(id, token, lease, fields.bytes("key"));
@@ -163,6 +170,14 @@ final class Codec {
                         .with("waited_ms", reply.ms());
             case REPLY_EXTENDED:
                 return about("extended", reply).with("lease_ms", reply.ms());
+            case REPLY_HOLDERS:
+                byte[] tail = reply.tail();
+                Inspection seen = Holders.read(tail);
+                return about("holders", reply)
+                        .with("holders", seen.holderCount())
+                        .with("waiters", seen.waiterCount())
+                        .with("paused_ms", seen.pausedFor().toMillis())
+                        .with("oldest", Arrays.copyOfRange(tail, 3 * Integer.BYTES, tail.length));
             case REPLY_PING:
                 return Answer.ok().with("frame", "ping").with("echo", reply.id());
             default:

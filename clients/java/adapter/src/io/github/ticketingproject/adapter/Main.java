@@ -53,7 +53,7 @@ public final class Main {
                     "contend");
     private static final Set<String> COMMON = Set.of("as", "client", "detach", "cancel_after_ms");
     private static final String LEASE = "lease_ms lease_ns auto_extend ";
-    private static final String ACQUIRE = LEASE + "key keys wait_ms wait_ns try text ";
+    private static final String ACQUIRE = LEASE + "key keys wait_ms wait_ns try text limit shared ";
 
     /**
      * The fields that are specific to each harness command. Fields common to all commands are not
@@ -73,6 +73,7 @@ public final class Main {
                     Map.entry("extend", "ticket lease_ms lease_ns"),
                     Map.entry("hand_over", "ticket"),
                     Map.entry("adopt", LEASE + "reference"),
+                    Map.entry("inspect", "key text"),
                     Map.entry("ping", ""),
                     Map.entry("close", ""),
                     Map.entry("wait_lost", "ticket timeout_ms"),

@@ -3,6 +3,7 @@ package io.github.ticketingproject.adapter;
 import io.github.ticketingproject.AcquireOptions;
 import io.github.ticketingproject.ClientBuilder;
 import io.github.ticketingproject.TicketingClient;
+import io.github.ticketingproject.TicketingException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -45,7 +46,10 @@ final class Options {
     }
 
     static AcquireOptions acquire(Fields fields) {
-        AcquireOptions options = new AcquireOptions();
+        AcquireOptions options = new AcquireOptions().withShared(fields.flag("shared"));
+        if (fields.has("limit")) {
+            options = options.withLimit(limit(fields));
+        }
         Optional<Duration> lease = duration(fields, "lease");
         Optional<Duration> wait = duration(fields, "wait");
         if (lease.isPresent()) {
@@ -57,6 +61,16 @@ final class Options {
         return fields.has("auto_extend")
                 ? options.withAutoExtend(fields.flag("auto_extend"))
                 : options;
+    }
+
+    /** Returns the limit, or refuses it if it can't be written as an int. */
+    static int limit(Fields fields) {
+        try {
+            return Integer.parseInt(fields.word("limit", ""));
+        } catch (NumberFormatException e) {
+            throw new TicketingException(
+                    TicketingException.Kind.INVALID_ARGUMENT, "the limit is not an int");
+        }
     }
 
     static Optional<Duration> duration(Fields fields, String name) {

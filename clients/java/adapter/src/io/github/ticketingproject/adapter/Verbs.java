@@ -2,12 +2,15 @@ package io.github.ticketingproject.adapter;
 
 import io.github.ticketingproject.ClientBuilder;
 import io.github.ticketingproject.Event;
+import io.github.ticketingproject.Holder;
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.Ticket;
 import io.github.ticketingproject.TicketingClient;
 import io.github.ticketingproject.TicketingException;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.adapter.Opened.Held;
+import io.github.ticketingproject.wire.ConstantsGen;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -54,6 +57,7 @@ final class Verbs {
             case "extend" -> extend(fields);
             case "hand_over" -> handOver(held(fields));
             case "adopt" -> adopt(fields);
+            case "inspect" -> inspect(fields);
             case "ping" -> ping(fields);
             case "close" -> close(fields);
             case "scope" -> scope(fields);
@@ -93,6 +97,30 @@ final class Verbs {
         Opened used = client(fields);
         used.api().ping(used.client());
         return Answer.ok();
+    }
+
+    private Answer inspect(Fields fields) throws Exception {
+        Opened used = client(fields);
+        byte[] key = fields.bytes("key");
+        Inspection seen =
+                fields.flag("text") || isText(key)
+                        ? used.api().inspect(used.client(), text(key))
+                        : used.api().inspectKey(used.client(), Key.of(key));
+        List<Holder> all = seen.holders();
+        int reader = ConstantsGen.HOLDER_LIMIT_SHARED;
+        return Answer.ok()
+                .with("holders", seen.holderCount())
+                .with("waiters", seen.waiterCount())
+                .with("paused_ms", seen.pausedFor().toMillis())
+                .with("tokens", all.stream().map(Holder::token).toList())
+                .with("limits", all.stream().map(one -> one.limit().orElse(reader)).toList())
+                .with("remaining_ms", all.stream().map(one -> one.remaining().toMillis()).toList())
+                .with("labels", all.stream().map(one -> utf8(one.label())).toList())
+                .with("names", all.stream().map(one -> utf8(one.name())).toList());
+    }
+
+    private static byte[] utf8(String text) {
+        return text.getBytes(StandardCharsets.UTF_8);
     }
 
     private Answer close(Fields fields) throws Exception {

@@ -5,6 +5,7 @@ import io.github.ticketingproject.core.Terms;
 import io.github.ticketingproject.wire.ConstantsGen;
 import java.time.Duration;
 import java.util.Optional;
+import java.util.OptionalInt;
 
 /**
  * Options for acquiring a key. Instances are immutable: setting an option returns a modified copy.
@@ -39,7 +40,7 @@ public final class AcquireOptions {
      */
     public AcquireOptions withLease(Duration lease) {
         long leaseMs = Arguments.positiveMs("the lease", lease);
-        return new AcquireOptions(new Terms(leaseMs, terms.waitMs(), terms.autoExtend()));
+        return new AcquireOptions(terms.withLeaseMs(leaseMs));
     }
 
     /**
@@ -62,7 +63,7 @@ public final class AcquireOptions {
     }
 
     AcquireOptions withWaitMs(long waitMs) {
-        return new AcquireOptions(new Terms(terms.leaseMs(), waitMs, terms.autoExtend()));
+        return new AcquireOptions(terms.withWaitMs(waitMs));
     }
 
     /**
@@ -72,7 +73,51 @@ public final class AcquireOptions {
      * @return a modified copy of these options
      */
     public AcquireOptions withAutoExtend(boolean autoExtend) {
-        return new AcquireOptions(new Terms(terms.leaseMs(), terms.waitMs(), autoExtend));
+        return new AcquireOptions(terms.withAutoExtend(autoExtend));
+    }
+
+    /**
+     * Makes the key a semaphore. The key is granted in order of arrival, when its holders would
+     * exceed neither this limit nor that of any other holder. A set of keys can't have a limit.
+     *
+     * @param limit how many tickets may hold the key at once, from 1 to 65,534
+     * @return a modified copy of these options
+     */
+    public AcquireOptions withLimit(int limit) {
+        Arguments.checkLimit(limit, terms.shared());
+        return new AcquireOptions(terms.withSharing(limit, false));
+    }
+
+    /**
+     * Sets whether to acquire the key as a reader. Readers hold a key together, and never overtake
+     * a waiting writer, which is a plain acquire. A reader has one key and no limit.
+     *
+     * @param shared whether to be a reader; defaults to false
+     * @return a modified copy of these options
+     */
+    public AcquireOptions withShared(boolean shared) {
+        if (terms.limit() != null) {
+            Arguments.checkLimit(terms.limit(), shared);
+        }
+        return new AcquireOptions(terms.withSharing(terms.limit(), shared));
+    }
+
+    /**
+     * Returns how many tickets may hold the key at once.
+     *
+     * @return the limit, if one was set
+     */
+    public OptionalInt limit() {
+        return terms.limit() == null ? OptionalInt.empty() : OptionalInt.of(terms.limit());
+    }
+
+    /**
+     * Returns whether the key is acquired as a reader.
+     *
+     * @return true for a reader
+     */
+    public boolean shared() {
+        return terms.shared();
     }
 
     /**
@@ -104,6 +149,8 @@ public final class AcquireOptions {
                 + waitTimeout()
                 + ", autoExtend="
                 + Optional.ofNullable(terms.autoExtend())
+                + (terms.limit() == null ? "" : ", limit=" + terms.limit())
+                + (terms.shared() ? ", shared" : "")
                 + "]";
     }
 }

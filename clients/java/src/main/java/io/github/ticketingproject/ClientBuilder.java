@@ -1,6 +1,7 @@
 package io.github.ticketingproject;
 
 import io.github.ticketingproject.core.Arguments;
+import io.github.ticketingproject.core.Labels;
 import io.github.ticketingproject.core.Settings;
 import io.github.ticketingproject.core.Urls;
 import io.github.ticketingproject.wire.ConstantsGen;
@@ -33,7 +34,7 @@ public final class ClientBuilder {
     private String url;
     private byte[] secret;
     private String name;
-    private String label;
+    private Labels labels;
     private byte[] keyPrefix = {};
     private AcquireOptions defaults = new AcquireOptions();
     private SSLContext tlsContext;
@@ -97,10 +98,10 @@ public final class ClientBuilder {
     }
 
     /**
-     * Sets the client name shown in the server logs. Defaults to {@code TICKETING_NAME}, falling
-     * back to the host name and process id.
+     * Sets the client name, which the server logs and {@code inspect} show. Defaults to {@code
+     * TICKETING_NAME}, falling back to the host name and process id.
      *
-     * @param name the name; characters other than printable ASCII are replaced with underscores
+     * @param name the name; control characters are replaced with underscores
      * @return this builder
      */
     public ClientBuilder name(String name) {
@@ -226,8 +227,8 @@ public final class ClientBuilder {
     }
 
     /**
-     * Sets how long a try-acquire, extend, release, adopt or ping call waits for a reply. Defaults
-     * to 10 seconds.
+     * Sets how long a try-acquire, extend, release, adopt, inspect or ping call waits for a reply.
+     * Defaults to 10 seconds.
      *
      * @param timeout a positive duration
      * @return this builder
@@ -317,11 +318,11 @@ public final class ClientBuilder {
      * Sets the client's full label, for deterministic tests. By default, the label consists of the
      * name, the language and the version.
      *
-     * @param label 1 to 64 printable ASCII characters without spaces
+     * @param label 1 to 64 bytes of UTF-8 without control characters
      * @return this builder
      */
     public ClientBuilder label(String label) {
-        this.label = Arguments.label(label);
+        labels = Labels.given(label);
         return this;
     }
 
@@ -425,14 +426,13 @@ public final class ClientBuilder {
     private Settings settings(Urls.Target target) {
         SecureRandom random = new SecureRandom();
         byte[] shared = secret != null ? secret : environment.secret();
-        String labelled = label != null ? label : Arguments.labelOf(nameOrDefault(), VERSION);
         byte[] drawn = new byte[SEED_BYTES];
         random.nextBytes(drawn);
         return new Settings(
                 target.endpoints(),
                 clientId != null ? clientId : random.nextLong(),
                 seed != null ? seed : drawn,
-                labelled.getBytes(StandardCharsets.US_ASCII),
+                labels != null ? labels : Labels.of(nameOrDefault(), VERSION),
                 shared,
                 fingerprint,
                 keyPrefix,

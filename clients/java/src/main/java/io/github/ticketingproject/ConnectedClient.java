@@ -14,6 +14,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiFunction;
 
 /** The client implementation created by {@link ClientBuilder}. */
@@ -114,6 +115,9 @@ final class ConnectedClient implements TicketingClient {
     }
 
     private static Driver.Start acquiring(Collection<Key> keys, AcquireOptions options) {
+        if (keys.size() != 1) {
+            Arguments.checkSet(options);
+        }
         return (core, call, nowNs) -> core.acquire(keys, options.terms(), call, nowNs);
     }
 
@@ -157,12 +161,31 @@ final class ConnectedClient implements TicketingClient {
 
     private static Driver.Start adopting(String reference, AcquireOptions options) {
         checkNoWait(options);
+        Arguments.checkAdopt(options);
         Terms terms = options.terms();
         return (core, call, nowNs) -> core.adopt(reference, terms, call, nowNs);
     }
 
     private static void checkNoWait(AcquireOptions options) {
         Arguments.checkNoWait(options.terms().waitMs() != null);
+    }
+
+    @Override
+    public Inspection inspectKey(Key key) throws InterruptedException {
+        AtomicReference<Inspection> answer = new AtomicReference<>();
+        driver.call((core, call, nowNs) -> core.inspect(key, answer::set, call, nowNs));
+        return answer.get();
+    }
+
+    @Override
+    public CompletableFuture<Inspection> inspectKeyAsync(Key key) {
+        AtomicReference<Inspection> answer = new AtomicReference<>();
+        return async(
+                (none, failure) -> {
+                    ConnectedTicket.nothing(none, failure);
+                    return answer.get();
+                },
+                (core, call, nowNs) -> core.inspect(key, answer::set, call, nowNs));
     }
 
     @Override

@@ -1,5 +1,6 @@
 package io.github.ticketingproject;
 
+import io.github.ticketingproject.core.Arguments;
 import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
@@ -79,11 +80,13 @@ public interface TicketingClient extends AutoCloseable {
      */
     default Ticket acquireSet(Collection<String> keys, AcquireOptions options)
             throws InterruptedException {
+        Arguments.checkSet(options);
         return acquireKeys(keys.stream().map(Key::of).toList(), options);
     }
 
     /**
-     * Like {@link #acquireSet(Collection, AcquireOptions)}, but for binary keys.
+     * Like {@link #acquireSet(Collection, AcquireOptions)}, but for binary keys. A collection of
+     * exactly one key counts as that key, so it may have a limit or be shared.
      *
      * @param keys 1 to 16 keys, in any order
      * @param options the lease and timeout options
@@ -248,6 +251,32 @@ public interface TicketingClient extends AutoCloseable {
     Ticket adopt(String reference, AcquireOptions options) throws InterruptedException;
 
     /**
+     * Reports who holds a key and how many wait for it.
+     *
+     * @param key 1 to 128 bytes of UTF-8
+     * @return the state of the key
+     * @throws TicketingException with the kind {@code INVALID_ARGUMENT} if the server is too old.
+     *     Other possible kinds are {@code CONNECTION}, {@code AUTH} and {@code CLOSED}
+     * @throws InterruptedException if the thread is interrupted
+     */
+    default Inspection inspect(String key) throws InterruptedException {
+        return inspectKey(Key.of(key));
+    }
+
+    /**
+     * Like {@link #inspect}, but for a binary key. If you implement this interface yourself,
+     * override this method: the default throws {@link UnsupportedOperationException}.
+     *
+     * @param key the key
+     * @return the state of the key
+     * @throws TicketingException for the same reasons as {@link #inspect}
+     * @throws InterruptedException if the thread is interrupted
+     */
+    default Inspection inspectKey(Key key) throws InterruptedException {
+        throw new UnsupportedOperationException(getClass().getName() + " has no inspectKey");
+    }
+
+    /**
      * Checks that the server responds.
      *
      * @throws TicketingException with the kind {@code CONNECTION}, {@code AUTH} or {@code CLOSED}
@@ -296,6 +325,7 @@ public interface TicketingClient extends AutoCloseable {
      */
     default CompletableFuture<Ticket> acquireSetAsync(
             Collection<String> keys, AcquireOptions options) {
+        Arguments.checkSet(options);
         return acquireKeysAsync(keys.stream().map(Key::of).toList(), options);
     }
 
@@ -353,6 +383,26 @@ public interface TicketingClient extends AutoCloseable {
      * @return a future that completes with the ticket, which you must release or close
      */
     CompletableFuture<Ticket> adoptAsync(String reference, AcquireOptions options);
+
+    /**
+     * Asynchronous version of {@link #inspect}.
+     *
+     * @param key 1 to 128 bytes of UTF-8
+     * @return a future that completes with the state of the key
+     */
+    default CompletableFuture<Inspection> inspectAsync(String key) {
+        return inspectKeyAsync(Key.of(key));
+    }
+
+    /**
+     * Asynchronous version of {@link #inspectKey}, with the same default.
+     *
+     * @param key the key
+     * @return a future that completes with the state of the key
+     */
+    default CompletableFuture<Inspection> inspectKeyAsync(Key key) {
+        throw new UnsupportedOperationException(getClass().getName() + " has no inspectKeyAsync");
+    }
 
     /**
      * Asynchronous version of {@link #ping()}.

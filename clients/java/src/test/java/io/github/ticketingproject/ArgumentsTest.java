@@ -83,7 +83,7 @@ class ArgumentsTest {
         ClientBuilder builder = TicketingClient.builder().url("ticketing://127.0.0.1:1");
         invalid(() -> builder.secret("a\n"));
         invalid(() -> builder.fingerprint(new byte[31]));
-        invalid(() -> builder.label("a b"));
+        invalid(() -> builder.label("a\tb"));
         invalid(() -> builder.replyTimeout(Duration.ZERO));
         builder.tlsAuthority(Path.of("missing.pem"));
         invalid(builder::build);

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.testing.FakeClient;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.stream.IntStream;
@@ -42,6 +43,61 @@ class ContractTest {
             fails(Kind.INVALID_ARGUMENT, () -> ticket.extend(Duration.ZERO));
             fails(Kind.INVALID_ARGUMENT, () -> ticket.extendAsync(Duration.ofSeconds(-1)));
         }
+    }
+
+    @ParameterizedTest
+    @MethodSource("clients")
+    void badSharingIsRefusedAtOnce(TicketingClient client) {
+        for (int limit : new int[] {-1, 0, 65_535}) {
+            fails(Kind.INVALID_ARGUMENT, () -> NONE.withLimit(limit));
+        }
+        fails(Kind.INVALID_ARGUMENT, () -> NONE.withLimit(1).withShared(true));
+        fails(Kind.INVALID_ARGUMENT, () -> NONE.withShared(true).withLimit(2));
+        List<Key> two = List.of(Key.of("a"), Key.of("b"));
+        for (AcquireOptions options : List.of(NONE.withLimit(1), NONE.withShared(true))) {
+            fails(Kind.INVALID_ARGUMENT, () -> client.acquireSet(List.of("a"), options));
+            fails(Kind.INVALID_ARGUMENT, () -> client.acquireSetAsync(List.of("a"), options));
+            fails(Kind.INVALID_ARGUMENT, () -> client.acquireKeys(two, options));
+            fails(Kind.INVALID_ARGUMENT, () -> client.adopt("1:k", options));
+        }
+        fails(Kind.INVALID_ARGUMENT, () -> client.inspectAsync(""));
+    }
+
+    @ParameterizedTest
+    @MethodSource("clients")
+    void theSmallestLimitCountsAndSurvivesAHandOver(TicketingClient client) throws Exception {
+        AcquireOptions reader = NONE.withShared(true);
+        String reference = client.acquire("limit", NONE.withLimit(2)).handOver();
+        Ticket limited = client.adopt(reference, NONE);
+        Ticket second = client.acquire("limit", NONE.withLimit(9));
+        assertEquals(Optional.empty(), client.tryAcquire("limit", reader));
+        limited.release();
+        assertEquals(Optional.empty(), client.tryAcquire("limit"));
+        Ticket third = client.tryAcquire("limit", reader).orElseThrow();
+        assertEquals(Optional.empty(), client.tryAcquire("limit", NONE.withLimit(2)));
+        List<Holder> holders = client.inspect("limit").holders();
+        assertEquals(
+                List.of(second.token(), third.token()),
+                holders.stream().map(Holder::token).toList());
+        assertEquals(9, holders.get(0).limit().orElseThrow());
+        assertTrue(holders.get(1).shared());
+        second.release();
+        third.release();
+    }
+
+    @ParameterizedTest
+    @MethodSource("clients")
+    void inspectCountsAllHoldersAndListsSixteen(TicketingClient client) throws Exception {
+        assertEquals(new Inspection(List.of(), 0, 0, Duration.ZERO), client.inspect("readers"));
+        List<Ticket> readers = new ArrayList<>();
+        while (readers.size() < 17) {
+            readers.add(client.acquire("readers", NONE.withShared(true)));
+        }
+        Inspection seen = client.inspectAsync("readers").get();
+        assertEquals(17, seen.holderCount());
+        assertEquals(16, seen.holders().size());
+        assertEquals(readers.get(0).token(), seen.holders().get(0).token());
+        readers.forEach(Ticket::release);
     }
 
     @ParameterizedTest

@@ -2,6 +2,7 @@ package io.github.ticketingproject.core;
 
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
+import io.github.ticketingproject.AcquireOptions;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.TicketingException;
 import io.github.ticketingproject.TicketingException.Kind;
@@ -10,7 +11,6 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.TreeSet;
-import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
 /**
@@ -19,8 +19,6 @@ import java.util.stream.Collectors;
  */
 public final class Arguments {
     private static final Duration LONGEST = Duration.ofMillis(WAIT_MS_MAX);
-    private static final Pattern LABEL =
-            Pattern.compile("[\\x21-\\x7e]{" + LABEL_BYTES_MIN + "," + LABEL_BYTES_MAX + "}");
 
     private Arguments() {}
 
@@ -43,6 +41,29 @@ public final class Arguments {
     public static void checkNoWait(boolean hasWaitTimeout) {
         if (hasWaitTimeout) {
             throw invalid("this call does not wait for a key: leave out the wait timeout");
+        }
+    }
+
+    public static void checkLimit(int limit, boolean shared) {
+        if (limit < 1 || limit > HOLDER_LIMIT_MAX) {
+            throw invalid("the limit must be 1 to " + HOLDER_LIMIT_MAX + " (got " + limit + ")");
+        }
+        if (shared) {
+            throw invalid("a reader has no limit: set either a limit or shared, not both");
+        }
+    }
+
+    /** Refuses a limit or sharing for a set of keys. */
+    public static void checkSet(AcquireOptions options) {
+        if (options.limit().isPresent() || options.shared()) {
+            throw invalid("a set of keys is always exclusive: leave out the limit and shared");
+        }
+    }
+
+    /** Refuses the options that only an acquire can follow. */
+    public static void checkAdopt(AcquireOptions options) {
+        if (options.limit().isPresent() || options.shared()) {
+            throw invalid("an adopted ticket keeps its limit: leave out the limit and shared");
         }
     }
 
@@ -111,26 +132,6 @@ public final class Arguments {
         return secret.clone();
     }
 
-    /** Validates a custom client label. Custom labels are intended for tests. */
-    public static String label(String label) {
-        if (!LABEL.matcher(label).matches()) {
-            String possible =
-                    "1 to " + LABEL_BYTES_MAX + " printable ASCII characters and no spaces";
-            throw invalid("the label must have " + possible + " (got " + shown(label) + ")");
-        }
-        return label;
-    }
-
-    /**
-     * Builds the client's label from its name (sanitised and truncated to fit), the language and
-     * the version.
-     */
-    public static String labelOf(String name, String version) {
-        String tail = ";java/" + version;
-        String clean = name.replaceAll("[^\\x21-\\x7e]", "_");
-        return clean.substring(0, Math.min(clean.length(), LABEL_BYTES_MAX - tail.length())) + tail;
-    }
-
     /**
      * Sanitises untrusted text by replacing everything except printable ASCII with question marks.
      */
@@ -147,7 +148,7 @@ public final class Arguments {
         return keys.stream().map(key -> shown(key.toString())).collect(Collectors.joining(", "));
     }
 
-    private static String shown(String text) {
+    static String shown(String text) {
         StringBuilder shown = new StringBuilder("\"");
         text.codePoints()
                 .forEach(

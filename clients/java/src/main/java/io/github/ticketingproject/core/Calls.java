@@ -3,10 +3,12 @@ package io.github.ticketingproject.core;
 import static io.github.ticketingproject.core.Core.NS_PER_MS;
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.wire.Frames;
 import java.util.Collection;
 import java.util.List;
+import java.util.function.Consumer;
 
 /** Starts API calls by validating their arguments and building their requests. */
 final class Calls {
@@ -21,20 +23,26 @@ final class Calls {
         byte[] prefix = core.settings.keyPrefix();
         List<Key> sent = shown.stream().map(key -> Arguments.prefixed(prefix, key)).toList();
         checkOpen();
-        Request request = new Request(sent.size() == 1 ? OP_ACQUIRE : OP_ACQUIRE_SET, call, nowNs);
+        int limit = terms.wireLimit();
+        byte op = sent.size() > 1 ? OP_ACQUIRE_SET : limit == 1 ? OP_ACQUIRE : OP_ACQUIRE_LIMITED;
+        Request request = new Request(op, call, nowNs);
         request.keys = sent;
         request.shownKeys = shown;
         request.apply(terms.over(core.settings.defaults()));
         request.id = core.requests.takeId();
-        request.frame = frame(request);
+        request.frame = frame(request, limit);
         setBounds(request);
         core.requests.issue(request, nowNs);
         return request;
     }
 
-    private static byte[] frame(Request request) {
+    private static byte[] frame(Request request, int limit) {
         List<byte[]> keys = request.keys.stream().map(Key::toBytes).toList();
-        if (keys.size() == 1) {
+        if (request.op == OP_ACQUIRE_LIMITED) {
+            return Frames.acquireLimited(
+                    request.id, request.waitMs, request.leaseMs, limit, keys.get(0));
+        }
+        if (request.op == OP_ACQUIRE) {
             return Frames.acquire(request.id, request.waitMs, request.leaseMs, keys.get(0));
         }
         return Frames.acquireSet(request.id, request.waitMs, request.leaseMs, keys);
@@ -70,6 +78,18 @@ final class Calls {
         request.id = core.requests.takeId();
         byte[] key = reference.key().toBytes();
         request.frame = Frames.extend(request.id, request.token, request.leaseMs, key);
+        setReplyBound(request);
+        core.requests.issue(request, nowNs);
+        return request;
+    }
+
+    Request inspect(Key key, Consumer<Inspection> answer, Call call, long nowNs) {
+        Key sent = Arguments.prefixed(core.settings.keyPrefix(), key);
+        checkOpen();
+        Request request = new Request(OP_INSPECT, call, nowNs);
+        request.answer = answer;
+        request.id = core.requests.takeId();
+        request.frame = Frames.inspect(request.id, sent.toBytes());
         setReplyBound(request);
         core.requests.issue(request, nowNs);
         return request;

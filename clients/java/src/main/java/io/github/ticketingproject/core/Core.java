@@ -3,6 +3,7 @@ package io.github.ticketingproject.core;
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
 import io.github.ticketingproject.Event;
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.LostReason;
 import io.github.ticketingproject.TicketingException.Kind;
@@ -62,6 +63,11 @@ public final class Core {
 
     public Request adopt(String reference, Terms terms, Call call, long nowNs) {
         return calls.adopt(reference, terms, call, nowNs);
+    }
+
+    /** Asks for the state of a key, which {@code answer} receives before the call succeeds. */
+    public Request inspect(Key key, Consumer<Inspection> answer, Call call, long nowNs) {
+        return calls.inspect(key, answer, call, nowNs);
     }
 
     public Request ping(Call call, long nowNs) {
@@ -241,7 +247,9 @@ public final class Core {
         effects.log(Level.DEBUG, "connected to " + address);
         event(() -> new Event.Connected(address));
         opening.settle(null);
-        outbox.addAgain(requests.inOrder(), nowNs);
+        List<Request> unanswered = requests.inOrder();
+        outbox.addAgain(unanswered, nowNs);
+        unanswered.forEach(request -> ending.failIfServerIsTooOld(request, nowNs));
         tickets.afterReconnect(nowNs);
     }
 

@@ -34,8 +34,8 @@ final class Ending extends Alarm {
     }
 
     /**
-     * Cancels an acquire, extend, adopt or ping call without delivering a result. If the request
-     * has already created a waiter or ticket on the server, the client removes it.
+     * Cancels an acquire, extend, adopt, inspect or ping call without delivering a result. If the
+     * request has already created a waiter or ticket on the server, the client removes it.
      */
     void abandon(Request request, long nowNs) {
         request.call = null;
@@ -69,6 +69,17 @@ final class Ending extends Alarm {
             } else if (request.isAcquire() && request.sendings > 0) {
                 cancel(request, nowNs);
             }
+        }
+    }
+
+    /** Fails a queued request that the connected server would not understand, before it is sent. */
+    void failIfServerIsTooOld(Request request, long nowNs) {
+        if (request.needsVersion5() && core.link.isReady() && core.link.version() < 5) {
+            String text =
+                    "the server is too old: it speaks protocol version "
+                            + core.link.version()
+                            + ", and this call needs version 5";
+            giveUp(request, new Failure(Kind.INVALID_ARGUMENT, text), nowNs);
         }
     }
 

@@ -23,6 +23,7 @@ final class Handshake {
     private final byte[] greeting = new byte[GREETING_BYTES];
     private int greetingBytes;
     private int hellos;
+    private int version;
     private byte[] nonce;
 
     Handshake(Settings settings) {
@@ -58,13 +59,22 @@ final class Handshake {
     Failure versionProblem() throws Malformed {
         Greeting read = Greeting.read(greeting);
         if (read.speaksOurVersion()) {
+            version = read.commonVersion();
             return null;
         }
         return new Failure(
                 Kind.PROTOCOL,
                 String.format(
-                        "no common version: the server speaks %d to %d, this client %d",
-                        read.minVersion(), read.maxVersion(), PROTOCOL_VERSION));
+                        "no common version: the server speaks %d to %d, this client %d to %d",
+                        read.minVersion(),
+                        read.maxVersion(),
+                        PROTOCOL_VERSION_MIN,
+                        PROTOCOL_VERSION));
+    }
+
+    /** Returns the protocol version of the current connection. */
+    int version() {
+        return version;
     }
 
     /** Returns what to do about a server that refuses this client's secret. */
@@ -75,8 +85,9 @@ final class Handshake {
 
     byte[] hello() {
         nonce = Proofs.clientNonce(settings.seed(), ++hellos);
-        byte[] identity = Proofs.identity(PROTOCOL_VERSION, settings.clientId(), hellos, nonce);
-        return Proofs.hello(settings.secret(), greeting, identity, settings.label());
+        byte[] identity = Proofs.identity(version, settings.clientId(), hellos, nonce);
+        return Proofs.hello(
+                settings.secret(), greeting, identity, settings.labels().forVersion(version));
     }
 
     /**

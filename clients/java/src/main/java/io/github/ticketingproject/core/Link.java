@@ -89,6 +89,10 @@ final class Link extends Alarm {
         return serial;
     }
 
+    int version() {
+        return handshake.version();
+    }
+
     Endpoint endpoint() {
         return endpoint;
     }

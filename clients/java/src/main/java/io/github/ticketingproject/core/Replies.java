@@ -2,10 +2,12 @@ package io.github.ticketingproject.core;
 
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.LostReason;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.core.Request.Purpose;
 import io.github.ticketingproject.wire.Checks;
+import io.github.ticketingproject.wire.Holders;
 import io.github.ticketingproject.wire.Malformed;
 import io.github.ticketingproject.wire.Reply;
 import java.util.Map;
@@ -23,6 +25,7 @@ final class Replies {
             Map.of(
                     ERROR_BAD_FRAME, Kind.PROTOCOL,
                     ERROR_LEASE_TOO_LONG, Kind.INVALID_ARGUMENT,
+                    ERROR_UPGRADE_PENDING, Kind.INVALID_ARGUMENT,
                     ERROR_FORBIDDEN, Kind.AUTH);
 
     private final Core core;
@@ -46,6 +49,7 @@ final class Replies {
             case REPLY_RELEASED -> core.releasing.answered(release(reply), true, nowNs);
             case REPLY_NOT_HELD -> readNotHeld(reply, nowNs);
             case REPLY_EXTENDED -> readExtended(reply, nowNs);
+            case REPLY_HOLDERS -> readHolders(reply);
             case REPLY_CANCELLED -> {
                 Request cancel = core.requests.answered(reply.id(), r -> r.op == OP_CANCEL);
                 core.requests.forget(cancel.acquireId);
@@ -92,6 +96,13 @@ final class Replies {
         } else {
             core.requests.fail(request, core.ending.waitTimeout(request, nowNs));
         }
+    }
+
+    private void readHolders(Reply reply) throws Malformed {
+        Inspection inspection = Holders.read(reply.tail());
+        Request request = core.requests.answered(reply.id(), r -> r.op == OP_INSPECT);
+        request.answer.accept(inspection);
+        core.requests.settle(request);
     }
 
     private void readOverloaded(Reply reply) throws Malformed {

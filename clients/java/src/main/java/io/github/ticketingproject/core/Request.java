@@ -2,8 +2,10 @@ package io.github.ticketingproject.core;
 
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import java.util.List;
+import java.util.function.Consumer;
 
 /** A request to the server. Its id and encoded bytes stay the same when it is resent. */
 public final class Request extends Alarm {
@@ -62,6 +64,9 @@ public final class Request extends Alarm {
     /** For a cancel request, the id of the acquire request to cancel. */
     long acquireId;
 
+    /** For an inspect request, where the answer goes. */
+    Consumer<Inspection> answer;
+
     Request(byte op, Call call, long nowNs) {
         this.op = op;
         this.call = call;
@@ -69,7 +74,11 @@ public final class Request extends Alarm {
     }
 
     boolean isAcquire() {
-        return op == OP_ACQUIRE || op == OP_ACQUIRE_SET;
+        return op == OP_ACQUIRE || op == OP_ACQUIRE_SET || op == OP_ACQUIRE_LIMITED;
+    }
+
+    boolean needsVersion5() {
+        return op == OP_ACQUIRE_LIMITED || op == OP_INSPECT;
     }
 
     /**

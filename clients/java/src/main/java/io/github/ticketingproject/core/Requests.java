@@ -53,6 +53,7 @@ final class Requests {
         if (core.link.isReady()) {
             request.queuedNs = nowNs;
             core.outbox.add(request);
+            core.ending.failIfServerIsTooOld(request, nowNs);
         } else {
             core.link.start(nowNs);
         }

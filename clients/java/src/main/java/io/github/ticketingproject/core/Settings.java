@@ -12,7 +12,7 @@ public record Settings(
         List<Endpoint> endpoints,
         long clientId,
         byte[] seed,
-        byte[] label,
+        Labels labels,
         byte[] secret,
         byte[] fingerprint,
         byte[] keyPrefix,

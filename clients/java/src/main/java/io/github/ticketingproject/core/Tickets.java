@@ -14,8 +14,10 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.TreeMap;
 import java.util.function.Consumer;
 
@@ -35,7 +37,7 @@ final class Tickets {
      */
     private final TreeMap<Long, HeldTicket> held = new TreeMap<>(Long::compareUnsigned);
 
-    private final Map<Key, HeldTicket> heldKeys = new HashMap<>();
+    private final Map<Key, Set<HeldTicket>> heldKeys = new HashMap<>();
     private final Map<Long, HeldTicket> expired = new HashMap<>();
 
     Tickets(Core core) {
@@ -44,8 +46,8 @@ final class Tickets {
 
     /** Returns whether one ticket has held the key ever since the given time. */
     boolean hasHeld(Key key, long sinceNs) {
-        HeldTicket ticket = heldKeys.get(key);
-        return ticket != null && ticket.isHeld() && ticket.grantedNs <= sinceNs;
+        return heldKeys.getOrDefault(key, Set.of()).stream()
+                .anyMatch(ticket -> ticket.isHeld() && ticket.grantedNs <= sinceNs);
     }
 
     boolean hasToken(long token) {
@@ -109,7 +111,9 @@ final class Tickets {
         HeldTicket ticket = new HeldTicket(token, request, nowNs);
         request.ticket = ticket;
         held.put(token, ticket);
-        ticket.keys.forEach(key -> heldKeys.put(key, ticket));
+        for (Key key : ticket.keys) {
+            heldKeys.computeIfAbsent(key, absent -> new LinkedHashSet<>(2)).add(ticket);
+        }
         return ticket;
     }
 
@@ -269,7 +273,10 @@ final class Tickets {
         }
         ticket.state = state;
         held.remove(ticket.token);
-        ticket.keys.forEach(key -> heldKeys.remove(key, ticket));
+        for (Key key : ticket.keys) {
+            heldKeys.computeIfPresent(
+                    key, (same, all) -> all.remove(ticket) && all.isEmpty() ? null : all);
+        }
         ticket.extendNs = NEVER;
         core.deadlines.clear(ticket);
         ticket.listeners = new ArrayList<>();

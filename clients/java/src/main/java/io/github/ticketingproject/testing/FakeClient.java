@@ -1,6 +1,8 @@
 package io.github.ticketingproject.testing;
 
 import io.github.ticketingproject.AcquireOptions;
+import io.github.ticketingproject.Holder;
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.LostReason;
 import io.github.ticketingproject.Ticket;
@@ -9,18 +11,22 @@ import io.github.ticketingproject.TicketingException;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.core.Arguments;
 import io.github.ticketingproject.core.Reference;
+import io.github.ticketingproject.wire.ConstantsGen;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /**
  * A fake client that needs no server. Its locks are not shared with other instances, and it never
- * waits for a key. Acquiring a held key fails immediately, with the kind {@code HELD} if the
- * timeout is 0 and {@code TIMEOUT} otherwise.
+ * waits for a key. Acquiring a key without room for another holder fails immediately, with the kind
+ * {@code HELD} if the timeout is 0 and {@code TIMEOUT} otherwise.
  */
 public final class FakeClient implements TicketingClient {
     private final List<FakeTicket> tickets = new ArrayList<>();
@@ -65,16 +71,54 @@ public final class FakeClient implements TicketingClient {
 
     @Override
     public synchronized Ticket acquireKeys(Collection<Key> keys, AcquireOptions options) {
+        if (keys.size() != 1) {
+            Arguments.checkSet(options);
+        }
         List<Key> sorted = Arguments.distinct(keys);
         throwIfClosed();
-        for (FakeTicket other : tickets) {
-            if (other.locksAnyOf(sorted)) {
+        OptionalInt limit =
+                options.shared() ? OptionalInt.empty() : OptionalInt.of(options.limit().orElse(1));
+        for (Key key : sorted) {
+            if (!hasRoom(holdersOf(key), limit)) {
                 boolean isTry = options.waitTimeout().equals(Optional.of(Duration.ZERO));
                 throw new TicketingException(
-                        isTry ? Kind.HELD : Kind.TIMEOUT, other.keys() + " is held");
+                        isTry ? Kind.HELD : Kind.TIMEOUT, List.of(key) + " is held");
             }
         }
-        return enter(new FakeTicket(tickets.size() + 1, sorted, sorted, options));
+        return enter(new FakeTicket(tickets.size() + 1, sorted, sorted, limit, options));
+    }
+
+    private static boolean hasRoom(List<Holder> holders, OptionalInt limit) {
+        return Stream.concat(Stream.of(limit), holders.stream().map(Holder::limit))
+                .allMatch(one -> one.isEmpty() || holders.size() < one.getAsInt());
+    }
+
+    private List<Holder> holdersOf(Key key) {
+        return tickets.stream()
+                .filter(ticket -> ticket.locks(key))
+                .map(FakeTicket::asHolder)
+                .sorted(Comparator.comparing(Holder::token, Long::compareUnsigned))
+                .toList();
+    }
+
+    /** Reports the holders of a key. Nobody waits, and every holder has the label {@code fake}. */
+    @Override
+    public synchronized Inspection inspectKey(Key key) {
+        throwIfClosed();
+        List<Holder> holders = holdersOf(key);
+        List<Holder> oldest = holders.stream().limit(ConstantsGen.INSPECT_HOLDERS_MAX).toList();
+        return new Inspection(oldest, holders.size(), 0, Duration.ZERO);
+    }
+
+    @Override
+    public Inspection inspect(String key) throws InterruptedException {
+        throwIfInterrupted();
+        return TicketingClient.super.inspect(key);
+    }
+
+    @Override
+    public CompletableFuture<Inspection> inspectKeyAsync(Key key) {
+        return async(() -> inspectKey(key));
     }
 
     private Ticket enter(FakeTicket ticket) {
@@ -103,19 +147,22 @@ public final class FakeClient implements TicketingClient {
     @Override
     public synchronized Ticket adopt(String reference, AcquireOptions options) {
         Arguments.checkNoWait(options.waitTimeout().isPresent());
+        Arguments.checkAdopt(options);
         Reference parsed = Reference.parse(reference);
         throwIfClosed();
         List<Key> keys = List.of(parsed.key());
         List<Key> locked = keys;
+        OptionalInt limit = OptionalInt.of(1);
         for (FakeTicket before : tickets) {
             if (before.token() == parsed.token() && before.rawKeys().contains(parsed.key())) {
                 locked = before.passOn();
+                limit = before.asHolder().limit();
             }
         }
         if (locked.isEmpty()) {
             throw new TicketingException(Kind.NOT_HELD, reference + " is not there to adopt");
         }
-        return enter(new FakeTicket(parsed.token(), keys, locked, options));
+        return enter(new FakeTicket(parsed.token(), keys, locked, limit, options));
     }
 
     @Override

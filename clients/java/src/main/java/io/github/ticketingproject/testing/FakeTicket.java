@@ -1,6 +1,7 @@
 package io.github.ticketingproject.testing;
 
 import io.github.ticketingproject.AcquireOptions;
+import io.github.ticketingproject.Holder;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.LostReason;
 import io.github.ticketingproject.Ticket;
@@ -11,9 +12,9 @@ import io.github.ticketingproject.core.Reference;
 import io.github.ticketingproject.wire.ConstantsGen;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.Collection;
 import java.util.List;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
@@ -31,6 +32,7 @@ public final class FakeTicket implements Ticket {
 
     private final List<Key> keys;
     private final long token;
+    private final OptionalInt limit;
     private final AtomicReference<String> state = new AtomicReference<>(HELD);
     private final CompletableFuture<LostReason> lost = new CompletableFuture<>();
     private final Duration lease;
@@ -51,10 +53,17 @@ public final class FakeTicket implements Ticket {
                 token,
                 List.copyOf(new TreeSet<>(Stream.of(keys).map(Key::of).toList())),
                 List.of(),
+                OptionalInt.of(1),
                 new AcquireOptions());
     }
 
-    FakeTicket(long token, List<Key> keys, List<Key> locked, AcquireOptions options) {
+    FakeTicket(
+            long token,
+            List<Key> keys,
+            List<Key> locked,
+            OptionalInt limit,
+            AcquireOptions options) {
+        this.limit = limit;
         this.token = token;
         this.keys = keys;
         this.locked = locked;
@@ -62,9 +71,12 @@ public final class FakeTicket implements Ticket {
         remaining = lease;
     }
 
-    boolean locksAnyOf(Collection<Key> wanted) {
-        return (isHeld() || state.get().equals(HANDED_OVER))
-                && wanted.stream().anyMatch(locked::contains);
+    boolean locks(Key key) {
+        return (isHeld() || state.get().equals(HANDED_OVER)) && locked.contains(key);
+    }
+
+    Holder asHolder() {
+        return new Holder(token, limit, remaining, "fake");
     }
 
     /**

@@ -22,6 +22,21 @@ public final class Frames {
                 .array();
     }
 
+    public static byte[] acquireLimited(
+            long requestId, long waitMs, long leaseMs, int limit, byte[] key) {
+        return begin(OP_ACQUIRE_LIMITED, 18 + key.length)
+                .putLong(requestId)
+                .putInt((int) waitMs)
+                .putInt((int) leaseMs)
+                .putShort((short) limit)
+                .put(key)
+                .array();
+    }
+
+    public static byte[] inspect(long requestId, byte[] key) {
+        return begin(OP_INSPECT, 8 + key.length).putLong(requestId).put(key).array();
+    }
+
     /** Encodes a request to acquire a set of keys. The keys must be sorted and distinct. */
     public static byte[] acquireSet(long requestId, long waitMs, long leaseMs, List<byte[]> keys) {
         int tail = 1 + keys.stream().mapToInt(key -> 1 + key.length).sum();

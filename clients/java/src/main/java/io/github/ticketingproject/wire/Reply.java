@@ -16,7 +16,7 @@ import java.nio.ByteBuffer;
  * @param keepaliveS the keep-alive interval in seconds (welcome frames only)
  * @param fingerprint the cluster's fingerprint (welcome frames only)
  * @param proof the server's proof (welcome frames only)
- * @param tail the leader address or error message
+ * @param tail the leader address, the error message, or what {@link Holders} reads
  */
 public record Reply(
         byte op,
@@ -46,6 +46,8 @@ public record Reply(
                 return of(op, body.getLong(), 0, 0, body.get() & 0xFF, rest(body));
             case REPLY_GRANTED:
                 return of(op, body.getLong(), body.getLong(), unsigned(body), 0, NONE);
+            case REPLY_HOLDERS:
+                return of(op, body.getLong(), 0, 0, 0, rest(body));
             case REPLY_EXTENDED:
                 return of(op, body.getLong(), 0, unsigned(body), 0, NONE);
             default:
@@ -62,7 +64,7 @@ public record Reply(
         return new Reply(op, id, token, ms, code, 0, NONE, NONE, tail);
     }
 
-    private static long unsigned(ByteBuffer body) {
+    static long unsigned(ByteBuffer body) {
         return body.getInt() & 0xFFFF_FFFFL;
     }
 
@@ -70,7 +72,7 @@ public record Reply(
         return take(body, body.remaining());
     }
 
-    private static byte[] take(ByteBuffer body, int length) {
+    static byte[] take(ByteBuffer body, int length) {
         byte[] taken = new byte[length];
         body.get(taken);
         return taken;

@@ -25,6 +25,11 @@ final class Rig implements Effects {
     long nowNs = 1_000 * MS;
     private long serial;
 
+    /** The highest protocol version that the next greeting offers. */
+    int maxVersion = 5;
+
+    byte[] hello;
+
     /** Records a call's outcome when it completes. */
     static final class Outcome implements Call {
         boolean isSettled;
@@ -48,14 +53,13 @@ final class Rig implements Effects {
     /** Creates a core that has begun to connect to a host. */
     Rig(String host) {
         Endpoint endpoint = new Endpoint(host, 1, null);
-        byte[] label = {'t'};
         core =
                 new Core(
                         new Settings(
                                 List.of(endpoint),
                                 1,
                                 new byte[16],
-                                label,
+                                Labels.given("é t"),
                                 SECRET,
                                 null,
                                 new byte[0],
@@ -94,11 +98,11 @@ final class Rig implements Effects {
         byte[] greeting =
                 ByteBuffer.allocate(26)
                         .put("TICKET".getBytes(StandardCharsets.US_ASCII))
-                        .put(new byte[] {4, 4, 0, (byte) 255})
+                        .put(new byte[] {4, (byte) maxVersion, 0, (byte) 255})
                         .array();
         core.connected(serial, nowNs);
         core.receive(serial, greeting, greeting.length, nowNs);
-        byte[] hello = core.takeOutput(nowNs);
+        hello = core.takeOutput(nowNs);
         byte[] nonce = Arrays.copyOfRange(hello, 16, 32);
         byte[] named = leader.getBytes(StandardCharsets.US_ASCII);
         Reply welcome = Reply.welcome(role, 5, new byte[32], new byte[0], named);
@@ -115,14 +119,17 @@ final class Rig implements Effects {
     }
 
     /**
-     * Delivers a reply with these fields. A Byte is encoded as one byte, an Integer as four, and
-     * any other number as eight.
+     * Delivers a reply with these fields. A Byte is encoded as one byte, a Short as two, an Integer
+     * as four, and any other number as eight.
      */
     void reply(char op, Number... fields) {
         ByteArrayOutputStream body = new ByteArrayOutputStream();
         for (Number field : fields) {
             byte[] bytes = Proofs.bytesOf(field.longValue());
-            int size = field instanceof Byte ? 1 : field instanceof Integer ? 4 : 8;
+            int size =
+                    field instanceof Byte
+                            ? 1
+                            : field instanceof Short ? 2 : field instanceof Integer ? 4 : 8;
             body.write(bytes, 8 - size, size);
         }
         reply(op, body.toByteArray());
@@ -170,13 +177,15 @@ final class Rig implements Effects {
         String id = body.getLong() + " ";
         return switch (op) {
             case 'A' -> id + Integer.toUnsignedString(body.getInt()) + " " + body.getInt() + " ";
+            case 'M' -> id + body.getInt() + " " + body.getInt() + " " + (int) body.getChar() + " ";
+            case 'Q' -> id;
             case 'X' -> id + body.getLong() + " " + body.getInt() + " ";
             default -> id + body.getLong() + " ";
         };
     }
 
     Request acquire(String key, Long leaseMs, Call call) {
-        Terms terms = new Terms(leaseMs, null, null);
+        Terms terms = Terms.NONE.withLeaseMs(leaseMs);
         return core.acquire(List.of(Key.of(key)), terms, call, nowNs);
     }
 

@@ -33,3 +33,8 @@ internal fun acquireOptions(
     }
     return if (autoExtend == null) options else options.withAutoExtend(autoExtend)
 }
+
+internal fun AcquireOptions.sharing(
+    limit: Int?,
+    shared: Boolean,
+): AcquireOptions = (if (limit == null) this else withLimit(limit)).withShared(shared)

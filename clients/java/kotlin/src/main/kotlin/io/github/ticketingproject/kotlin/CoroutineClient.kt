@@ -1,6 +1,7 @@
 package io.github.ticketingproject.kotlin
 
 import io.github.ticketingproject.ClientBuilder
+import io.github.ticketingproject.Inspection
 import io.github.ticketingproject.Key
 import io.github.ticketingproject.Ticket
 import io.github.ticketingproject.TicketingClient
@@ -48,6 +49,8 @@ public suspend fun ClientBuilder.connect(): CoroutineClient =
 public class CoroutineClient(
     public val java: TicketingClient,
 ) {
+    // Limit and shared are in overloads, because compiled programs link to the shorter signatures.
+
     /**
      * Acquires a key, runs the body, and releases the ticket.
      *
@@ -71,6 +74,23 @@ public class CoroutineClient(
     ): T = acquire(key, lease, waitTimeout, autoExtend).hold(body)
 
     /**
+     * Like the other [withTicket], but for a semaphore or a reader.
+     *
+     * @param limit how many tickets may hold the key at once, from 1 to 65,534
+     * @param shared whether to hold the key together with other readers; a plain acquire is the
+     *   writer. A reader has no limit
+     */
+    public suspend fun <T> withTicket(
+        key: String,
+        lease: Duration? = null,
+        waitTimeout: Duration? = null,
+        autoExtend: Boolean? = null,
+        limit: Int? = null,
+        shared: Boolean = false,
+        body: suspend CoroutineScope.(CoroutineTicket) -> T,
+    ): T = acquire(key, lease, waitTimeout, autoExtend, limit, shared).hold(body)
+
+    /**
      * Acquires a key, waiting if necessary, and returns a ticket, which you must release. The
      * options are the same as for [withTicket].
      */
@@ -80,6 +100,29 @@ public class CoroutineClient(
         waitTimeout: Duration? = null,
         autoExtend: Boolean? = null,
     ): CoroutineTicket = acquireKeys(listOf(Key.of(key)), lease, waitTimeout, autoExtend)
+
+    /** Acquires a key as a semaphore or a reader. The options are the same as for [withTicket]. */
+    public suspend fun acquire(
+        key: String,
+        lease: Duration? = null,
+        waitTimeout: Duration? = null,
+        autoExtend: Boolean? = null,
+        limit: Int? = null,
+        shared: Boolean = false,
+    ): CoroutineTicket = acquireKey(Key.of(key), lease, waitTimeout, autoExtend, limit, shared)
+
+    /** Like [acquire], but for a binary key. */
+    public suspend fun acquireKey(
+        key: Key,
+        lease: Duration? = null,
+        waitTimeout: Duration? = null,
+        autoExtend: Boolean? = null,
+        limit: Int? = null,
+        shared: Boolean = false,
+    ): CoroutineTicket {
+        val options = acquireOptions(lease, waitTimeout, autoExtend).sharing(limit, shared)
+        return java.acquireKeysAsync(listOf(key), options).ticket()
+    }
 
     /** Atomically acquires up to 16 keys as a single ticket. Overlapping sets never deadlock. */
     public suspend fun acquireSet(
@@ -103,9 +146,18 @@ public class CoroutineClient(
         key: String,
         lease: Duration? = null,
         autoExtend: Boolean? = null,
+    ): CoroutineTicket? = tryAcquire(key, lease, autoExtend, null, false)
+
+    /** Acquires a key as a semaphore or a reader. Returns null if that would need a wait. */
+    public suspend fun tryAcquire(
+        key: String,
+        lease: Duration? = null,
+        autoExtend: Boolean? = null,
+        limit: Int? = null,
+        shared: Boolean = false,
     ): CoroutineTicket? =
         java
-            .tryAcquireAsync(key, acquireOptions(lease, null, autoExtend))
+            .tryAcquireAsync(key, acquireOptions(lease, null, autoExtend).sharing(limit, shared))
             .awaitOrUndo { it.ifPresent(Ticket::releaseAsync) }
             .getOrNull()
             ?.let(::CoroutineTicket)
@@ -116,9 +168,19 @@ public class CoroutineClient(
         waitTimeout: Duration,
         lease: Duration? = null,
         autoExtend: Boolean? = null,
+    ): CoroutineTicket? = acquireOrNull(key, waitTimeout, lease, autoExtend, null, false)
+
+    /** Like the other [acquireOrNull], but for a semaphore or a reader. */
+    public suspend fun acquireOrNull(
+        key: String,
+        waitTimeout: Duration,
+        lease: Duration? = null,
+        autoExtend: Boolean? = null,
+        limit: Int? = null,
+        shared: Boolean = false,
     ): CoroutineTicket? =
         try {
-            acquire(key, lease, waitTimeout, autoExtend)
+            acquire(key, lease, waitTimeout, autoExtend, limit, shared)
         } catch (e: TicketingException) {
             if (e.isTimeout) null else throw e
         }
@@ -130,6 +192,12 @@ public class CoroutineClient(
         autoExtend: Boolean? = null,
     ): CoroutineTicket =
         java.adoptAsync(reference, acquireOptions(lease, null, autoExtend)).ticket()
+
+    /** Reports who holds a key and how many wait for it. */
+    public suspend fun inspect(key: String): Inspection = inspectKey(Key.of(key))
+
+    /** Like [inspect], but for a binary key. */
+    public suspend fun inspectKey(key: Key): Inspection = java.inspectKeyAsync(key).await()
 
     /** Checks that the server responds. */
     public suspend fun ping() {

@@ -46,6 +46,21 @@ class CoroutineClientTest {
         }
 
     @Test
+    fun `every form of acquire takes a limit and can share`() =
+        runBlocking<Unit> {
+            client.withTicket("a", limit = 4) {
+                client.acquire("a", shared = true)
+                assertNotNull(client.tryAcquire("a", limit = 5))
+                assertNotNull(client.acquireOrNull("a", 1.seconds, shared = true))
+                assertNull(client.tryAcquire("a", shared = true))
+                val holders = client.inspect("a").holders
+                assertEquals(listOf(4, 0, 5, 0), holders.map { it.limit.orElse(0) })
+            }
+            val error = assertThrows<TicketingException> { client.acquire("b", limit = 0) }
+            assertEquals(Kind.INVALID_ARGUMENT, error.kind())
+        }
+
+    @Test
     fun `a loss cancels the body`() =
         runBlocking<Unit> {
             var cause: Throwable? = null

@@ -1,0 +1,134 @@
+package io.github.ticketingproject.core;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.ticketingproject.Holder;
+import io.github.ticketingproject.Inspection;
+import io.github.ticketingproject.Key;
+import io.github.ticketingproject.TicketingException.Kind;
+import io.github.ticketingproject.core.Rig.Outcome;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.OptionalInt;
+import org.junit.jupiter.api.Test;
+
+class SharingTest {
+    private final Rig rig = new Rig();
+    private final List<Inspection> answers = new ArrayList<>();
+
+    private Outcome acquire(Integer limit, boolean shared) {
+        Outcome outcome = new Outcome();
+        Terms terms = Terms.NONE.withSharing(limit, shared);
+        rig.core.acquire(List.of(Key.of("k")), terms, outcome, rig.nowNs);
+        return outcome;
+    }
+
+    private Outcome inspect() {
+        Outcome outcome = new Outcome();
+        rig.core.inspect(Key.of("k"), answers::add, outcome, rig.nowNs);
+        return outcome;
+    }
+
+    private void reconnect(int maxVersion) {
+        rig.maxVersion = maxVersion;
+        rig.pass(100);
+        rig.welcome();
+    }
+
+    private String hello() {
+        return rig.hello[3] + " " + new String(rig.hello, 64, rig.hello.length - 64, UTF_8);
+    }
+
+    @Test
+    void onlyALimitAboveOneNeedsTheNewFrame() {
+        acquire(1, false);
+        acquire(3, false);
+        acquire(null, true);
+        assertEquals(
+                List.of("A 1 4294967295 30000 k", "M 2 -1 30000 3 k", "M 3 -1 30000 65535 k"),
+                rig.sent());
+    }
+
+    @Test
+    void theHelloHasTheCommonVersionAndItsLabel() {
+        assertEquals("5 é t", hello());
+        rig.loseConnection();
+        reconnect(4);
+        assertEquals("4 ___t", hello());
+        rig.loseConnection();
+        reconnect(9);
+        assertEquals("5 é t", hello());
+    }
+
+    @Test
+    void aNameIsCleanedAndCutBetweenCharacters() {
+        Labels labels = Labels.of("a b\u0085\ud83d\ud83d\ude00", "1");
+        assertEquals("a b__\ud83d\ude00;java/1", new String(labels.unicode(), UTF_8));
+        assertEquals("a_b___;java/1", new String(labels.ascii(), UTF_8));
+        byte[] cut = Labels.of("é".repeat(40), "1").unicode();
+        assertEquals("é".repeat(28) + ";java/1", new String(cut, UTF_8));
+    }
+
+    @Test
+    void anOldServerGetsOnlyTheCancelOfWhatWasWritten() {
+        Outcome written = acquire(2, false);
+        Outcome asked = inspect();
+        Outcome exclusive = acquire(null, false);
+        rig.sent();
+        rig.loseConnection();
+        Outcome unwritten = acquire(null, true);
+        reconnect(4);
+        for (Outcome outcome : List.of(written, asked, unwritten, acquire(2, false), inspect())) {
+            assertEquals(Kind.INVALID_ARGUMENT, outcome.failure.kind());
+            assertTrue(outcome.failure.text().contains("too old"));
+        }
+        assertEquals(List.of("A 3 4294967295 30000 k", "C 5 1 k"), rig.sent());
+        assertFalse(exclusive.isSettled);
+    }
+
+    @Test
+    void inspectIsSentAgainAfterAMalformedAnswer() {
+        Outcome outcome = inspect();
+        rig.sent();
+        rig.reply('Q', 1L, 1, 0, 0, 7L, (short) 0, 40, (byte) 0);
+        assertFalse(outcome.isSettled);
+        reconnect(5);
+        assertEquals(List.of("Q 1 k"), rig.sent());
+        rig.reply('Q', 1L, 20, 2, 30, 7L, (short) -1, 40, (byte) 1, (byte) 'x');
+        Holder reader = new Holder(7, OptionalInt.empty(), Duration.ofMillis(40), "x");
+        assertEquals(
+                List.of(new Inspection(List.of(reader), 20, 2, Duration.ofMillis(30))), answers);
+        assertTrue(outcome.isSettled);
+        assertNull(outcome.failure);
+    }
+
+    @Test
+    void aRefusalFailsOnlyItsCall() {
+        Outcome pending = acquire(2, false);
+        Outcome forbidden = inspect();
+        rig.sent();
+        rig.reply('E', 1L, (byte) 12);
+        rig.reply('E', 2L, (byte) 11);
+        assertEquals(Kind.INVALID_ARGUMENT, pending.failure.kind());
+        assertEquals(Kind.AUTH, forbidden.failure.kind());
+        assertFalse(rig.effects.contains("disconnect"));
+    }
+
+    @Test
+    void theWarningKnowsAnOlderTicketForTheSameKey() {
+        acquire(null, true);
+        Outcome younger = acquire(null, true);
+        rig.sent();
+        rig.reply('A', 1L, 7L, 0);
+        rig.reply('A', 2L, 8L, 0);
+        rig.core.release(younger.ticket, null, rig.nowNs);
+        acquire(null, false);
+        rig.pass(10_000);
+        assertTrue(rig.warnings().stream().anyMatch(line -> line.contains("holds itself")));
+    }
+}
