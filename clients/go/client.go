@@ -120,21 +120,26 @@ func (c *Client) Close() error {
 }
 
 // Acquire blocks until the key is granted and returns a ticket. A key consists of 1 to 128
-// arbitrary bytes, including the client's key prefix. Text is sent as UTF-8.
+// arbitrary bytes, including the client's key prefix. Text is sent as UTF-8. The ticket is
+// exclusive unless you pass [Limit] or [Shared].
 //
 // Acquire can fail with ErrTimeout (see [WaitTimeout]), ErrOverloaded, ErrAuth, ErrLost (if the
 // lease expired before the grant arrived), ErrInvalidArgument or ErrClosed. With a wait timeout of
 // 0, it fails with ErrHeld if the key is held, and can also fail with ErrConnection.
 func (c *Client) Acquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
-	return c.AcquireSet(ctx, []string{key}, options...)
+	gathered, err := gatherAcquire(options)
+	if err != nil {
+		return nil, err
+	}
+	return c.acquire(ctx, []string{key}, gathered)
 }
 
 // AcquireSet is like Acquire, but atomically acquires up to 16 distinct keys as a single ticket.
 // Requests for overlapping sets never deadlock. While this request is waiting, later requests can't
-// acquire any of its keys, even those that are free.
+// acquire any of its keys, even those that are free. A set is always exclusive.
 func (c *Client) AcquireSet(ctx context.Context, keys []string, options ...AcquireOption) (*Ticket, error) {
 	gathered, err := gatherAcquire(options)
-	if err != nil {
+	if err = cmp.Or(err, gathered.refuseSharing("a set")); err != nil {
 		return nil, err
 	}
 	return c.acquire(ctx, keys, gathered)
@@ -220,7 +225,11 @@ func (d *driver) wait(ctx context.Context, start func(*core, *call, int64) (*req
 // body returned. The ticket is released even if body panics. If ctx is cancelled, WithTicket does
 // not wait for the release to complete.
 func (c *Client) WithTicket(ctx context.Context, key string, body func(context.Context, *Ticket) error, options ...AcquireOption) error {
-	return c.WithSet(ctx, []string{key}, body, options...)
+	ticket, err := c.Acquire(ctx, key, options...)
+	if err != nil {
+		return err
+	}
+	return ticket.scope(ctx, body)
 }
 
 // WithSet is like WithTicket, but for a set of keys.

@@ -82,7 +82,7 @@ func TestInvalidArguments(t *testing.T) {
 	expect(t, ticket.Extend(ctx, 0), ErrInvalidArgument)
 	expect(t, ticket.Extend(ctx, -time.Second), ErrInvalidArgument)
 	for _, option := range []Option{
-		TLS(nil), Fingerprint([]byte("short")), Label("a b"), Secret("a\n"), ReplyTimeout(0), ConnectFor(-1),
+		TLS(nil), Fingerprint([]byte("short")), Label("a\tb"), Secret("a\n"), ReplyTimeout(0), ConnectFor(-1),
 		KeyPrefix(strings.Repeat("p", 128)), Lease(0),
 	} {
 		_, err := Dial(ctx, s.url, option)

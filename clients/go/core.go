@@ -15,7 +15,8 @@ type coreSettings struct {
 	endpoints      []endpoint
 	clientID       uint64
 	seed           []byte
-	label, secret  string
+	labels         labels
+	secret         string
 	fingerprint    []byte // nil accepts any fingerprint.
 	keyPrefix      string
 	defaults       acquireOptions
@@ -50,7 +51,7 @@ type core struct {
 func newCore(settings *coreSettings) *core {
 	c := &core{settings: settings}
 	c.requests = requestTable{core: c, unanswered: make(map[uint64]*request)}
-	c.tickets = ticketDesk{core: c, held: make(map[uint64]*heldTicket), heldKeys: make(map[string]uint64)}
+	c.tickets = ticketDesk{core: c, held: make(map[uint64]*heldTicket)}
 	c.link = link{core: c, rounds: rounds{endpoints: settings.endpoints}, backoff: backoff{seed: settings.seed}}
 	return c
 }
@@ -138,6 +139,9 @@ func (c *core) connected(nowNs int64) {
 	c.settleCall(c.opening, nil)
 	c.opening = nil
 	c.requests.queueAgain(nowNs)
+	for _, r := range c.requests.inOrder() {
+		c.refuseIfTooNew(r, nowNs)
+	}
 	c.tickets.afterReconnect(nowNs)
 }
 

@@ -127,28 +127,6 @@ func unescape(text string) (string, bool) {
 	return b.String(), true
 }
 
-// makeLabel builds a client's label from its name (sanitised and truncated to fit), the language
-// and the library version.
-func makeLabel(name string) string {
-	tail := ";go/" + Version
-	clean := strings.Map(func(r rune) rune {
-		if r < 0x21 || r > 0x7E {
-			return '_'
-		}
-		return r
-	}, name)
-	return clean[:min(len(clean), wire.LabelBytesMax-len(tail))] + tail
-}
-
-// checkLabel validates the value of the test-only Label option.
-func checkLabel(label string) error {
-	if len(label) < wire.LabelBytesMin || len(label) > wire.LabelBytesMax || !wire.IsLabelText([]byte(label)) {
-		return invalid("the label is %q: it must be %d to %d bytes of printable ASCII without spaces",
-			label, wire.LabelBytesMin, wire.LabelBytesMax)
-	}
-	return nil
-}
-
 // checkSecret validates a secret. The error message never includes the secret.
 func checkSecret(secret string) error {
 	if len(secret) > wire.SecretBytesMax {

@@ -138,16 +138,25 @@ func TestErrorsAboutURLsHideThePassword(t *testing.T) {
 }
 
 func TestLabels(t *testing.T) {
-	if got := makeLabel("my höst:1"); got != "my_h_st:1;go/"+Version {
-		t.Error(got)
+	const tail = ";go/" + Version
+	room := wire.LabelBytesMax - len(tail)
+	n := strings.Repeat("n", room-1)
+	for name, want := range map[string]labels{
+		"my höst:1":               {"my höst:1", "my_h_st:1"},
+		"a\t\x7f\u0085\xff\uFFFD": {"a____\uFFFD", "a_____"},
+		n + "nnn":                 {n + "n", n + "n"},
+		n + "請n":                  {n, n + "_"},
+	} {
+		if got := makeLabels(name); got != (labels{want.text + tail, want.ascii + tail}) {
+			t.Errorf("%q: %q", name, got)
+		}
 	}
-	long := makeLabel(strings.Repeat("n", 100))
-	if len(long) != wire.LabelBytesMax || !strings.HasSuffix(long, ";go/"+Version) {
-		t.Error(long)
+	if got, err := givenLabels("ä b"); err != nil || got != (labels{"ä b", "___b"}) {
+		t.Error(got, err)
 	}
-	for _, bad := range []string{"", "a b", "ä", strings.Repeat("l", 65)} {
-		if checkLabel(bad) == nil {
-			t.Errorf("%q was taken", bad)
+	for _, bad := range []string{"", "a\n", "\u009f", "\xc3", strings.Repeat("l", 65)} {
+		if _, err := givenLabels(bad); !errors.Is(err, ErrInvalidArgument) {
+			t.Errorf("%q: %v", bad, err)
 		}
 	}
 }

@@ -10,6 +10,27 @@ import (
 type acquireOptions struct {
 	lease, wait *uint32
 	autoExtend  *bool
+	// limit (0 if unset) and shared have no client-wide defaults.
+	limit  uint16
+	shared bool
+}
+
+// refuseSharing returns an error if a limit or Shared was given to something that takes neither.
+func (a acquireOptions) refuseSharing(what string) error {
+	if a.limit != 0 || a.shared {
+		return invalid("Limit and Shared apply only when acquiring a single key, not to %s", what)
+	}
+	return nil
+}
+
+func (a acquireOptions) wireLimit() (uint16, error) {
+	switch {
+	case !a.shared:
+		return max(a.limit, 1), nil
+	case a.limit != 0:
+		return 0, invalid("both Limit and Shared are set: use one of them")
+	}
+	return wire.HolderLimitShared, nil
 }
 
 func (a acquireOptions) over(defaults acquireOptions) acquireOptions {
@@ -43,19 +64,27 @@ func (c *core) acquire(keys []string, options acquireOptions, waiting *call, now
 	if r.keys, r.shownKeys, err = wireSet(keys, c.settings.keyPrefix); err != nil {
 		return nil, err
 	}
+	if r.limit, err = options.wireLimit(); err != nil {
+		return nil, err
+	}
 	options.over(c.settings.defaults).applyTo(r)
 	if err := c.checkOpen(); err != nil {
 		return nil, err
 	}
 	r.id = c.requests.takeID()
-	if len(r.keys) == 1 {
+	switch {
+	case r.limit > 1:
+		r.op = wire.OpAcquireLimited
+		r.frame = wire.AcquireLimitedFrame(r.id, r.waitMs, r.leaseMs, r.limit, r.keys[0])
+	case len(r.keys) == 1:
 		r.frame = wire.AcquireFrame(r.id, r.waitMs, r.leaseMs, r.keys[0])
-	} else {
+	default:
 		r.op = wire.OpAcquireSet
 		r.frame = wire.AcquireSetFrame(r.id, r.waitMs, r.leaseMs, r.keys)
 	}
 	c.setWaitBounds(r)
 	c.requests.issue(r, nowNs)
+	c.refuseIfTooNew(r, nowNs)
 	return r, nil
 }
 
@@ -78,6 +107,9 @@ func (c *core) setReplyBound(r *request) {
 
 // adopt starts a request to take over a ticket, given the reference that HandOver returned.
 func (c *core) adopt(reference string, options acquireOptions, waiting *call, nowNs int64) (*request, error) {
+	if err := options.refuseSharing("Adopt"); err != nil {
+		return nil, err
+	}
 	token, key, err := parseReference(reference)
 	if err != nil {
 		return nil, err
@@ -94,6 +126,21 @@ func (c *core) adopt(reference string, options acquireOptions, waiting *call, no
 	r.frame = wire.ExtendFrame(r.id, token, r.leaseMs, key)
 	c.setReplyBound(r)
 	c.requests.issue(r, nowNs)
+	return r, nil
+}
+
+// inspect asks who holds a key.
+func (c *core) inspect(key string, waiting *call, nowNs int64) (*request, error) {
+	sent, err := wireKey(key, c.settings.keyPrefix)
+	if err = cmp.Or(err, c.checkOpen()); err != nil {
+		return nil, err
+	}
+	r := newRequest(wire.OpInspect, waiting, nowNs)
+	r.id, r.keys = c.requests.takeID(), []string{sent}
+	r.frame = wire.InspectFrame(r.id, sent)
+	c.setReplyBound(r)
+	c.requests.issue(r, nowNs)
+	c.refuseIfTooNew(r, nowNs)
 	return r, nil
 }
 

@@ -7,8 +7,9 @@ type effect any
 
 // outcome is the result of a call.
 type outcome struct {
-	ticket *heldTicket
-	err    error
+	ticket     *heldTicket
+	inspection *Inspection
+	err        error
 }
 
 // call represents a pending API call. It receives exactly one result, unless the caller abandons

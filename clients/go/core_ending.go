@@ -10,9 +10,8 @@ import (
 
 // Cancellation and timeouts.
 
-// abandon handles the cancellation of an acquire, extend, adopt or ping call. No waiter or ticket
-// is left on the server, regardless of how far the request has progressed. No result is delivered
-// to the caller.
+// abandon handles the cancellation of any call except a release. No waiter or ticket is left on the
+// server, regardless of how far the request has progressed. No result is delivered to the caller.
 func (c *core) abandon(r *request, nowNs int64) {
 	r.call = nil
 	if t := r.ticket; t != nil && (acquires.has(r.op) || r.purpose == forAdopting) {
@@ -50,6 +49,15 @@ func (c *core) giveUp(r *request, err error, nowNs int64) {
 	}
 }
 
+// refuseIfTooNew fails a queued request that the connected server would not understand. The request
+// is then never written.
+func (c *core) refuseIfTooNew(r *request, nowNs int64) {
+	if ofSharing.has(r.op) && c.link.ready() && c.link.version < wire.SharingVersion && !r.settled {
+		c.giveUp(r, invalid("the server is too old for Limit, Shared and Inspect: it speaks protocol version %d,"+
+			" and this call needs version %d", c.link.version, wire.SharingVersion), nowNs)
+	}
+}
+
 func (c *core) sendCancel(acquire *request, nowNs int64) {
 	r := newRequest(wire.OpCancel, nil, nowNs)
 	r.id = c.requests.takeID()
@@ -61,7 +69,7 @@ func (c *core) sendCancel(acquire *request, nowNs int64) {
 func (c *core) requestDue(r *request, nowNs int64) {
 	if nowNs >= r.warnNs {
 		own := ""
-		if c.tickets.hasHeld(r.keys, r.calledNs) {
+		if c.tickets.hasHeld(r.keys, r.calledNs, nowNs) {
 			own = ", which this client holds itself (locks are not reentrant)"
 		}
 		c.warn("still waiting for %s after %v%s", quoted(r.shownKeys), time.Duration(nowNs-r.calledNs).Round(time.Second), own)

@@ -26,15 +26,16 @@ func (l *link) readGreeting(data []byte, nowNs int64) (rest []byte, found news, 
 		return nil, nil, err
 	}
 	if !greeting.SpeaksOurVersion() {
-		return nil, l.drop(newError(KindProtocol, "no common version: the server speaks %d to %d, this client %d",
-			greeting.MinVersion, greeting.MaxVersion, wire.ProtocolVersion), nowNs), nil
+		return nil, l.drop(newError(KindProtocol, "no common version: the server speaks %d to %d, this client %d to %d",
+			greeting.MinVersion, greeting.MaxVersion, wire.ProtocolVersionMin, wire.ProtocolVersion), nowNs), nil
 	}
 	l.hellos++
+	l.version = greeting.Version()
 	settings := l.core.settings
 	l.nonce = wire.ClientNonce(settings.seed, uint64(l.hellos))
 	hello := wire.Hello{
-		Version: wire.ProtocolVersion, ClientID: settings.clientID, Connection: l.hellos,
-		Nonce: l.nonce, Label: []byte(settings.label),
+		Version: l.version, ClientID: settings.clientID, Connection: l.hellos,
+		Nonce: l.nonce, Label: []byte(settings.labels.of(l.version)),
 	}
 	l.outgoing = append(l.outgoing, outItem{frame: hello.Frame([]byte(settings.secret), l.greeting)})
 	l.state = helloSent

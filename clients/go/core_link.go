@@ -57,6 +57,7 @@ type link struct {
 	connectMs   int64
 	extraIsNext bool // Whether the next round is an extra one.
 	hellos      uint32
+	version     byte // The protocol version of the latest hello.
 	reader      wire.ReplyReader
 	greeting    []byte
 	nonce       []byte

@@ -249,9 +249,9 @@ func TestFingerprintIsPinned(t *testing.T) {
 
 func TestNoCommonVersion(t *testing.T) {
 	r := newRig(t)
-	r.receive([]byte("TICKET\x05\x07\x00\xff0123456789abcdef"))
+	r.receive([]byte("TICKET\x06\x07\x00\xff0123456789abcdef"))
 	r.expectSent()
-	if text := r.outcome(r.opened).err.Error(); !strings.Contains(text, "the server speaks 5 to 7, this client 4") {
+	if text := r.outcome(r.opened).err.Error(); !strings.Contains(text, "the server speaks 6 to 7, this client 4 to 5") {
 		t.Fatal(text)
 	}
 }

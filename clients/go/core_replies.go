@@ -15,7 +15,8 @@ var (
 	ofReleaseOrExtend = ofRelease | ofExtend
 	ofCancel          = ops(wire.OpCancel)
 	ofPing            = ops(wire.OpPing)
-	ofAny             = acquires | ofReleaseOrExtend | ofCancel | ofPing
+	ofInspect         = ops(wire.OpInspect)
+	ofAny             = acquires | ofReleaseOrExtend | ofCancel | ofPing | ofInspect
 )
 
 var dropReasons = map[byte]LostReason{
@@ -26,9 +27,10 @@ var dropReasons = map[byte]LostReason{
 
 // aboutARequest maps request-specific error codes to their error kinds.
 var aboutARequest = map[byte]Kind{
-	wire.ErrorBadFrame:     KindProtocol,
-	wire.ErrorLeaseTooLong: KindInvalidArgument,
-	wire.ErrorForbidden:    KindAuth,
+	wire.ErrorBadFrame:       KindProtocol,
+	wire.ErrorLeaseTooLong:   KindInvalidArgument,
+	wire.ErrorForbidden:      KindAuth,
+	wire.ErrorUpgradePending: KindInvalidArgument,
 }
 
 // broken returns an error that describes a protocol violation. Such an error causes the client to
@@ -79,6 +81,8 @@ func (c *core) readReply(reply *wire.Reply, nowNs int64) (leave bool, err error)
 			c.requests.settle(r, outcome{})
 		}
 		return false, err
+	case wire.ReplyHolders:
+		return false, c.readHolders(reply)
 	case wire.ReplyError:
 		return c.readError(reply, nowNs)
 	}
@@ -151,6 +155,25 @@ func (c *core) readExtended(reply *wire.Reply, nowNs int64) error {
 	} else if !r.settled {
 		c.tickets.adopted(r, reply.Ms, nowNs)
 	}
+	return nil
+}
+
+func (c *core) readHolders(reply *wire.Reply) error {
+	oldest, err := wire.ParseHolders(reply.Tail)
+	if err != nil {
+		return err
+	}
+	r, err := c.requests.answered(reply.ID, ofInspect)
+	if err != nil {
+		return err
+	}
+	found := &Inspection{
+		HolderCount: int(reply.Holders), WaiterCount: int(reply.Waiters), PausedFor: time.Duration(reply.Ms) * time.Millisecond,
+	}
+	for _, entry := range oldest {
+		found.Holders = append(found.Holders, holderOf(entry))
+	}
+	c.requests.settle(r, outcome{inspection: found})
 	return nil
 }
 

@@ -26,7 +26,8 @@ func ops(letters ...byte) opSet {
 func (s opSet) has(op byte) bool { return s&(1<<(op-'A')) != 0 }
 
 var (
-	acquires     = ops(wire.OpAcquire, wire.OpAcquireSet)
+	acquires     = ops(wire.OpAcquire, wire.OpAcquireSet, wire.OpAcquireLimited)
+	ofSharing    = ops(wire.OpAcquireLimited, wire.OpInspect)
 	alwaysResent = ops(wire.OpRelease, wire.OpCancel)
 )
 
@@ -72,6 +73,7 @@ type request struct {
 	keys, shownKeys []string
 	waitMs, leaseMs uint32
 	autoExtend      bool
+	limit           uint16 // As on the wire, or 1 for an exclusive ticket.
 	ticket          *heldTicket
 	// token identifies the ticket to adopt. Only adopt requests use it.
 	token uint64

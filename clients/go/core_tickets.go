@@ -1,6 +1,7 @@
 package ticketing
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -80,9 +81,10 @@ type ticketDesk struct {
 	// held maps tokens to held tickets, including tickets whose lease the server has yet to
 	// confirm.
 	held map[uint64]*heldTicket
-	// heldKeys maps each held key to its ticket's token.
-	heldKeys map[string]uint64
-	expired  expiredTickets
+	// byKey lists, for each key, the tokens that held it at byKeyNs, longest holder first.
+	byKey   map[string][]uint64
+	byKeyNs int64
+	expired expiredTickets
 }
 
 // Ticket creation.
@@ -123,23 +125,38 @@ func (d *ticketDesk) enter(token uint64, r *request, nowNs int64) *heldTicket {
 		acquireID: r.id, acquire: r, grantedNs: nowNs, extendNs: never,
 	}
 	r.ticket = t
-	d.takeIn(t)
+	d.held[token] = t
 	return t
 }
 
-func (d *ticketDesk) takeIn(t *heldTicket) {
-	d.held[t.token] = t
-	for _, key := range t.keys {
-		d.heldKeys[key] = t.token
+// hasHeld reports whether one ticket has held one of the keys ever since the given time. Any later
+// index can answer that, so grants and releases don't pay for keeping one up to date.
+func (d *ticketDesk) hasHeld(keys []string, sinceNs, nowNs int64) bool {
+	if d.byKeyNs <= sinceNs {
+		d.indexByKey(nowNs)
 	}
+	return slices.ContainsFunc(keys, func(key string) bool {
+		for tokens := d.byKey[key]; len(tokens) > 0; tokens = tokens[1:] {
+			if t := d.held[tokens[0]]; t != nil {
+				d.byKey[key] = tokens
+				return t.grantedNs <= sinceNs
+			}
+		}
+		delete(d.byKey, key)
+		return false
+	})
 }
 
-// hasHeld reports whether one ticket has held one of the keys ever since the given time.
-func (d *ticketDesk) hasHeld(keys []string, sinceNs int64) bool {
-	return slices.ContainsFunc(keys, func(key string) bool {
-		t := d.held[d.heldKeys[key]]
-		return t != nil && t.state == held && t.grantedNs <= sinceNs
-	})
+func (d *ticketDesk) indexByKey(nowNs int64) {
+	d.byKey, d.byKeyNs = make(map[string][]uint64), nowNs
+	byAge := func(a, b *heldTicket) int { return cmp.Compare(a.grantedNs, b.grantedNs) }
+	for _, t := range slices.SortedFunc(maps.Values(d.held), byAge) {
+		if t.state == held {
+			for _, key := range t.keys {
+				d.byKey[key] = append(d.byKey[key], t.token)
+			}
+		}
+	}
 }
 
 // inOrder returns the held tickets in ascending token order.
@@ -282,11 +299,6 @@ func (d *ticketDesk) failWaiting(t *heldTicket, err error) {
 func (d *ticketDesk) leave(t *heldTicket, state ticketState, err error) {
 	t.state = state
 	delete(d.held, t.token)
-	for _, key := range t.keys {
-		if d.heldKeys[key] == t.token {
-			delete(d.heldKeys, key)
-		}
-	}
 	t.extendNs = never
 	d.core.deadlines.clear(&t.alarm)
 	if len(t.listeners) > 0 {

@@ -1,6 +1,6 @@
-// Package ticketing is the Go client for Ticketing, a distributed lock server. A key has at most
-// one holder at a time, waiters are served in order of arrival, and every grant comes with a
-// fencing token.
+// Package ticketing is the Go client for Ticketing, a distributed lock server. A key has one
+// holder at a time, unless you pass [Limit] or [Shared]. Waiters are served in order of arrival, and
+// every grant comes with a fencing token.
 //
 //	client, err := ticketing.Dial(ctx, "")
 //	if err != nil {

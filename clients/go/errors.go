@@ -33,8 +33,8 @@ var (
 	// ErrAuth means that the client and server have different secrets, or that the secret does not
 	// permit the operation.
 	ErrAuth = errors.New("ticketing: authentication failed")
-	// ErrInvalidArgument means that the client rejected an argument, or that the lease exceeds the
-	// server's limit.
+	// ErrInvalidArgument means that the client rejected an argument, that the lease exceeds the
+	// server's limit, or that the server is too old for the call.
 	ErrInvalidArgument = errors.New("ticketing: invalid argument")
 	// ErrOverloaded means that the server has reached a limit and did not queue the request. Try
 	// again later.

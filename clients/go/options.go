@@ -22,15 +22,15 @@ type Option interface {
 	applyTo(*dialOptions) error
 }
 
-// AcquireOption configures an acquire call. You can also pass one to [Dial] to set a default for
-// all of the client's acquire calls.
+// AcquireOption configures an acquire call. You can also pass one, except [Limit] and [Shared], to
+// [Dial] to set a default for all of the client's acquire calls.
 type AcquireOption interface {
 	Option
 	applyToAcquire(*acquireOptions) error
 }
 
-// LeaseOption is an AcquireOption that configures the lease. It is the only kind of option accepted
-// by TryAcquire and other calls that never wait for a key.
+// LeaseOption is an AcquireOption that configures the ticket rather than the wait. It is the only
+// kind of option accepted by TryAcquire and other calls that never wait for a key.
 type LeaseOption interface {
 	AcquireOption
 	aboutLease()
@@ -52,20 +52,21 @@ func (leaseOption) aboutLease() {}
 
 // dialOptions collects the options passed to Dial.
 type dialOptions struct {
-	secret, name, label *string
-	keyPrefix           string
-	defaults            acquireOptions
-	tls                 *tls.Config
-	tlsFiles            tlsFiles
-	lookUp              func(ctx context.Context, host string) ([]string, error)
-	fingerprint         []byte
-	connectFor          time.Duration
-	replyTimeout        time.Duration
-	leaveOnClose        bool
-	onEvent             func(Event)
-	logger              *slog.Logger
-	clientID            *uint64
-	seed                *[16]byte
+	secret, name *string
+	labels       *labels
+	keyPrefix    string
+	defaults     acquireOptions
+	tls          *tls.Config
+	tlsFiles     tlsFiles
+	lookUp       func(ctx context.Context, host string) ([]string, error)
+	fingerprint  []byte
+	connectFor   time.Duration
+	replyTimeout time.Duration
+	leaveOnClose bool
+	onEvent      func(Event)
+	logger       *slog.Logger
+	clientID     *uint64
+	seed         *[16]byte
 }
 
 // Lease sets how long the ticket lasts unless it is extended. The duration must be positive and is
@@ -108,6 +109,31 @@ func AutoExtend(extend bool) LeaseOption {
 	}}
 }
 
+// Limit makes a key a semaphore: the ticket tolerates this many holders, including itself. The
+// limit must be 1 to 65,534, and 1 is an ordinary lock. If a key's holders have different limits,
+// the smallest applies.
+//
+// Limit and [Shared] apply only to a call that acquires a single key. Anywhere else, together, or
+// if the server is too old, they fail with ErrInvalidArgument.
+func Limit(holders int) LeaseOption {
+	return leaseOption{func(o *acquireOptions) error {
+		if holders < 1 || holders > wire.HolderLimitMax {
+			return invalid("the limit must be 1 to %d (got %d)", wire.HolderLimitMax, holders)
+		}
+		o.limit = uint16(holders)
+		return nil
+	}}
+}
+
+// Shared acquires a key as a reader, which tolerates any number of holders. An acquire without this
+// option is the writer. Readers never overtake a waiting writer. See [Limit] for where it applies.
+func Shared() LeaseOption {
+	return leaseOption{func(o *acquireOptions) error {
+		o.shared = true
+		return nil
+	}}
+}
+
 // Secret sets the secret shared by clients and servers, which may be up to 1,024 bytes long. The
 // default is TICKETING_SECRET, then the first secret in the file that TICKETING_SECRET_FILE names,
 // then no secret.
@@ -118,8 +144,8 @@ func Secret(secret string) Option {
 	})
 }
 
-// Name sets the name that identifies this client in the server's logs. The default is
-// TICKETING_NAME, or host:pid if that is not set.
+// Name sets the name that identifies this client in the server's logs and in [Client.Inspect]. The
+// default is TICKETING_NAME, or host:pid if that is not set.
 func Name(name string) Option {
 	return option(func(o *dialOptions) error {
 		o.name = &name
@@ -179,8 +205,8 @@ func ConnectFor(duration time.Duration) Option {
 	})
 }
 
-// ReplyTimeout sets how long a TryAcquire, Extend, Release, Adopt or Ping call waits for a reply.
-// The default is 10 seconds.
+// ReplyTimeout sets how long a TryAcquire, Extend, Release, Adopt, Inspect or Ping call waits for a
+// reply. The default is 10 seconds.
 func ReplyTimeout(timeout time.Duration) Option {
 	return option(func(o *dialOptions) error {
 		ms, err := wholeMs("ReplyTimeout", timeout)
@@ -238,12 +264,13 @@ func Seed(seed [16]byte) Option {
 }
 
 // Label overrides the label that identifies the client to the server. It is intended for
-// deterministic tests. The label must be 1 to 64 bytes of printable ASCII with no spaces. The
+// deterministic tests. The label must be 1 to 64 bytes of UTF-8 without control characters. The
 // default is the client name followed by `;go/` and the version.
 func Label(label string) Option {
 	return option(func(o *dialOptions) error {
-		o.label = &label
-		return checkLabel(label)
+		given, err := givenLabels(label)
+		o.labels = &given
+		return err
 	})
 }
 
@@ -261,7 +288,7 @@ func gather(given []Option) (*dialOptions, error) {
 	if o.logger == nil {
 		o.logger = slog.Default()
 	}
-	return o, nil
+	return o, o.defaults.refuseSharing("a whole client")
 }
 
 // gatherAcquire applies and validates per-call options.
@@ -336,13 +363,13 @@ func (o *dialOptions) coreSettings(to target) (*coreSettings, error) {
 	if o.seed != nil {
 		copy(settings.seed, o.seed[:])
 	}
-	settings.label = o.labelOrName()
+	settings.labels = o.labelOrName()
 	return settings, nil
 }
 
-func (o *dialOptions) labelOrName() string {
-	if o.label != nil {
-		return *o.label
+func (o *dialOptions) labelOrName() labels {
+	if o.labels != nil {
+		return *o.labels
 	}
 	name := variable("TICKETING_NAME")
 	if o.name != nil {
@@ -355,5 +382,5 @@ func (o *dialOptions) labelOrName() string {
 		}
 		name = fmt.Sprintf("%s:%d", host, os.Getpid())
 	}
-	return makeLabel(name)
+	return makeLabels(name)
 }

@@ -34,6 +34,7 @@ type rig struct {
 	logs        []string
 	closed      int
 	opened      *call
+	maxVersion  byte // The highest version that the next greeting offers.
 	greeting    []byte
 	hello       codec.Fields
 }
@@ -62,13 +63,13 @@ func (f frame) String() string {
 func newRig(t *testing.T, changes ...func(*coreSettings)) *rig {
 	t.Helper()
 	settings := &coreSettings{
-		endpoints: []endpoint{hostA}, clientID: 42, seed: []byte("0123456789abcdef"), label: "test;go/0",
+		endpoints: []endpoint{hostA}, clientID: 42, seed: []byte("0123456789abcdef"), labels: labels{"a test;go/0", "a_test;go/0"},
 		replyTimeoutNs: 10 * nsPerS, releaseOnClose: true, observed: true,
 	}
 	for _, change := range changes {
 		change(settings)
 	}
-	r := &rig{t: t, core: newCore(settings), now: 1000 * nsPerS, opened: newCall()}
+	r := &rig{t: t, core: newCore(settings), now: 1000 * nsPerS, opened: newCall(), maxVersion: wire.ProtocolVersion}
 	r.core.open(r.opened, r.now)
 	r.run()
 	return r
@@ -136,16 +137,20 @@ func (r *rig) greet() {
 	r.t.Helper()
 	r.backOff()
 	r.core.link.connected(r.serial, r.now)
-	r.greeting = append([]byte("TICKET\x04\x04\x00\xff"), fmt.Sprintf("nonce%011d", r.serial)...)
+	r.greeting = fmt.Appendf(nil, "TICKET\x04%c\x00\xffnonce%011d", r.maxVersion, r.serial)
 	r.receive(r.greeting)
 	frames := r.sent()
 	if len(frames) != 1 || frames[0].name != "hello" {
 		r.t.Fatalf("the greeting was answered with %v", frames)
 	}
 	r.hello = frames[0].fields
+	version, label := byte(5), "a test;go/0"
+	if r.maxVersion == 4 {
+		version, label = 4, "a_test;go/0"
+	}
 	hello := wire.Hello{
-		Version: wire.ProtocolVersion, ClientID: 42, Connection: uint32(r.hello["connection"].(uint64)),
-		Nonce: wire.ClientNonce(r.core.settings.seed, r.hello["connection"].(uint64)), Label: []byte("test;go/0"),
+		Version: version, ClientID: 42, Connection: uint32(r.hello["connection"].(uint64)),
+		Nonce: wire.ClientNonce(r.core.settings.seed, r.hello["connection"].(uint64)), Label: []byte(label),
 	}
 	if !wire.SameProof(hello.Mac(nil, r.greeting), r.hello["mac"].([]byte)) {
 		r.t.Fatal("the mac of the hello is wrong")

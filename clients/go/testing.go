@@ -2,7 +2,6 @@ package ticketing
 
 import (
 	"log/slog"
-	"maps"
 	"slices"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
@@ -11,18 +10,20 @@ import (
 const fakeLeaseMs = 86_400_000
 
 // FakeClient returns an in-memory client for testing without a server. Its locks are not shared
-// with other clients, and it never waits for a key. Acquiring a held key fails immediately, with
-// ErrHeld if the wait timeout is 0 and ErrTimeout otherwise. Tokens start at 1, and every lease
-// lasts at least a day.
+// with other clients, and it never waits for a key. An acquire that would have to wait fails
+// immediately, with ErrHeld if the wait timeout is 0 and ErrTimeout otherwise. Tokens start at 1,
+// every lease lasts at least a day, and every holder is named "fake".
 //
-// The returned lose function simulates an operator releasing a key: the ticket that holds the key,
-// if any, is lost.
+// The returned lose function simulates an operator releasing a key: every ticket that holds the key
+// is lost.
 func FakeClient() (client *Client, lose func(key string)) {
 	d, server := newFakeDriver()
 	return &Client{d}, func(key string) {
 		d.do(func(c *core, _ int64) {
-			c.tickets.dropped(server.tokens[key], LostOperator)
-			server.free(server.tokens[key])
+			for _, h := range slices.Clone(server.holders[key]) {
+				c.tickets.dropped(h.Token, LostOperator)
+				server.free(h.Token)
+			}
 		})
 	}
 }
@@ -37,7 +38,7 @@ func FakeTicket(token uint64, keys ...string) (ticket *Ticket, lose func()) {
 	t := &heldTicket{token: token, keys: keys, shownKeys: keys, leaseMs: fakeLeaseMs, state: held, extendNs: never}
 	d.do(func(c *core, nowNs int64) {
 		c.tickets.prolong(t, nowNs, t.leaseMs)
-		c.tickets.takeIn(t)
+		c.tickets.held[token] = t
 	})
 	return &Ticket{driver: d, held: t}, func() {
 		d.do(func(c *core, _ int64) { c.tickets.dropped(token, LostOperator) })
@@ -46,17 +47,17 @@ func FakeTicket(token uint64, keys ...string) (ticket *Ticket, lose func()) {
 
 // fakeServer is an in-memory server that answers the client core's requests immediately.
 type fakeServer struct {
-	tokens    map[string]uint64 // The token of the ticket that holds each key.
+	holders   map[string][]wire.Holder // For each key, in token order.
 	lastToken uint64
 }
 
 func newFakeDriver() (*driver, *fakeServer) {
-	server := &fakeServer{tokens: make(map[string]uint64)}
+	server := &fakeServer{holders: make(map[string][]wire.Holder)}
 	d := &driver{
 		core: newCore(&coreSettings{}), log: &logQueue{logger: slog.New(slog.DiscardHandler)}, armedNs: never,
 		fakeServer: server.answerAll, over: make(chan struct{}),
 	}
-	d.core.link.state = ready
+	d.core.link.state, d.core.link.version = ready, wire.ProtocolVersion
 	return d, server
 }
 
@@ -71,12 +72,14 @@ func (s *fakeServer) answerAll(c *core, nowNs int64) {
 		case r.op == wire.OpRelease:
 			s.free(r.ticket.token)
 			c.tickets.releaseAnswered(r, true, nowNs)
-		case r.purpose == forAdopting && s.tokens[r.keys[0]] == r.token:
+		case r.purpose == forAdopting && slices.ContainsFunc(s.holders[r.keys[0]], hasToken(r.token)):
 			c.tickets.adopted(r, r.leaseMs, nowNs)
 		case r.purpose == forAdopting:
 			c.requests.fail(r, newError(KindNotHeld, "no ticket has this reference"))
 		case r.op == wire.OpExtend:
 			c.tickets.extendAnswered(r, r.leaseMs, nowNs)
+		case r.op == wire.OpInspect:
+			c.requests.settle(r, outcome{inspection: s.inspect(r.keys[0])})
 		default:
 			c.requests.settle(r, outcome{})
 		}
@@ -84,7 +87,7 @@ func (s *fakeServer) answerAll(c *core, nowNs int64) {
 }
 
 func (s *fakeServer) acquire(c *core, r *request, nowNs int64) {
-	if slices.ContainsFunc(r.keys, func(key string) bool { return s.tokens[key] != 0 }) {
+	if slices.ContainsFunc(r.keys, func(key string) bool { return !s.hasRoom(key, r.limit) }) {
 		kind := KindTimeout
 		if r.waitMs == wire.WaitMsTry {
 			kind = KindHeld
@@ -94,11 +97,38 @@ func (s *fakeServer) acquire(c *core, r *request, nowNs int64) {
 	}
 	s.lastToken++
 	for _, key := range r.keys {
-		s.tokens[key] = s.lastToken
+		s.holders[key] = append(s.holders[key], wire.Holder{
+			Token: s.lastToken, Limit: r.limit, RemainingMs: r.leaseMs, Label: "fake;go/" + Version,
+		})
 	}
 	c.tickets.granted(r, s.lastToken, 0, nowNs)
 }
 
+// hasRoom reports whether one more holder would exceed neither its own limit nor any holder's.
+func (s *fakeServer) hasRoom(key string, limit uint16) bool {
+	for _, h := range s.holders[key] {
+		limit = min(limit, h.Limit)
+	}
+	return limit == wire.HolderLimitShared || len(s.holders[key]) < int(limit)
+}
+
+func (s *fakeServer) inspect(key string) *Inspection {
+	holders := s.holders[key]
+	found := &Inspection{HolderCount: len(holders)}
+	for _, h := range holders[:min(len(holders), wire.InspectHoldersMax)] {
+		found.Holders = append(found.Holders, holderOf(h))
+	}
+	return found
+}
+
 func (s *fakeServer) free(token uint64) {
-	maps.DeleteFunc(s.tokens, func(_ string, holder uint64) bool { return holder == token })
+	for key, holders := range s.holders {
+		if s.holders[key] = slices.DeleteFunc(holders, hasToken(token)); len(s.holders[key]) == 0 {
+			delete(s.holders, key)
+		}
+	}
+}
+
+func hasToken(token uint64) func(wire.Holder) bool {
+	return func(h wire.Holder) bool { return h.Token == token }
 }

@@ -50,7 +50,8 @@ func (t *Ticket) Keys() []string { return slices.Clone(t.held.shownKeys) }
 
 // Token returns the fencing token. Each new ticket gets a higher token than all earlier tickets,
 // regardless of the key. Pass the token to the resource that the lock protects. The resource should
-// reject any token lower than the highest it has seen.
+// reject any token lower than the highest it has seen. That rule is for exclusive tickets: it would
+// reject valid holders of a key that is acquired with [Limit] or [Shared].
 func (t *Ticket) Token() uint64 { return t.held.token }
 
 // Lease returns the requested lease duration.

@@ -177,7 +177,7 @@ func TestEnvironment(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	expectPair(t, c)
-	if label := c.driver.core.settings.label; label != "from_the_environment;go/"+Version {
+	if label := c.driver.core.settings.labels.text; label != "from the environment;go/"+Version {
 		t.Error(label)
 	}
 	err = failingDial(t, "", Secret("wrong"))
@@ -188,11 +188,11 @@ func TestIdentityOptions(t *testing.T) {
 	s := sharedServer(t)
 	c := s.dial(Name("worker 7"), ClientID(7), Seed([16]byte{1}), Fingerprint(make([]byte, 32)))
 	settings := c.driver.core.settings
-	if settings.label != "worker_7;go/"+Version || settings.clientID != 7 || settings.seed[0] != 1 {
+	if settings.labels.text != "worker 7;go/"+Version || settings.clientID != 7 || settings.seed[0] != 1 {
 		t.Error(settings)
 	}
 	other := s.dial(Label("whole")).driver.core.settings
-	if other.label != "whole" || other.clientID == 7 || string(other.seed) == string(settings.seed) {
+	if other.labels.text != "whole" || other.clientID == 7 || string(other.seed) == string(settings.seed) {
 		t.Error(other)
 	}
 	err := failingDial(t, s.url, Fingerprint([]byte(strings.Repeat("f", 32))))

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	ticketing "github.com/ticketing-project/ticketing/clients/go"
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -70,7 +69,7 @@ type client struct {
 }
 
 const (
-	acquiring = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text "
+	acquiring = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text limit shared "
 	opening   = "api url secret client_id seed label name key_prefix lease_ms wait_ms connect_for_ms reply_timeout_ms " +
 		"release_on_close lazy event_delay_ms fingerprint tls_ca tls_cert tls_key tls_server_name"
 )
@@ -85,7 +84,7 @@ var verbs = map[string]struct {
 			field{"runtime", runtime.Version()}, field{"features", features}, field{"digest", wire.SpecDigest})
 	}},
 	"encode": {"dir frame version client_id connection client_nonce mac label request_id wait_ms lease_ms key keys token " +
-		"acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text", encode},
+		"acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text limit holders waiters paused_ms oldest", encode},
 	"decode": {"dir frame wire", decode},
 	"mac":    {"secret greeting version client_id connection client_nonce label", mac},
 	"proof":  {"secret greeting client_nonce role keepalive_s fingerprint leader", proof},
@@ -97,6 +96,7 @@ var verbs = map[string]struct {
 	"scope":   {acquiring + "hold_ms raise", scope},
 	"contend": {acquiring + "times file", contend},
 	"adopt":   {"reference lease_ms lease_ns auto_extend", adopt},
+	"inspect": {"key text", inspect},
 	"release": {"ticket", func(a *adapter, ctx context.Context, f fields) answer { return judge(a.ticket(f).Release(ctx)) }},
 	"extend": {"ticket lease_ms lease_ns", func(a *adapter, ctx context.Context, f fields) answer {
 		ticket := a.ticket(f)
@@ -221,6 +221,13 @@ func leases(f fields) []ticketing.LeaseOption {
 	if _, given := f["auto_extend"]; given {
 		options = append(options, ticketing.AutoExtend(f.number("auto_extend", 0) == 1))
 	}
+	if limit, given := f["limit"]; given {
+		holders, _ := strconv.Atoi(fmt.Sprint(limit)) // Limit takes no fraction; 0 is refused like one.
+		options = append(options, ticketing.Limit(holders))
+	}
+	if f.number("shared", 0) == 1 {
+		options = append(options, ticketing.Shared())
+	}
 	return options
 }
 
@@ -240,9 +247,9 @@ func keysOf(f fields) ([]string, []ticketing.AcquireOption) {
 	name, options := "key", times(f)
 	if _, many := f["keys"]; many {
 		name = "keys"
-		if f.number("try", 0) == 1 { // TryAcquire takes one key; a set uses a wait of 0 instead.
-			options = append(options, ticketing.WaitTimeout(0))
-		}
+	}
+	if f.number("try", 0) == 1 { // For the calls that have no form like TryAcquire.
+		options = append(options, ticketing.WaitTimeout(0))
 	}
 	var keys []string
 	for _, key := range f.list(name) {
@@ -279,13 +286,36 @@ func adopt(a *adapter, ctx context.Context, f fields) answer {
 	return a.keep(f, ticket)
 }
 
+func inspect(a *adapter, ctx context.Context, f fields) answer {
+	found, err := a.client(f).Inspect(ctx, string(f["key"].([]byte)))
+	if err != nil {
+		return judge(err)
+	}
+	column := func(name string, of func(ticketing.Holder) any) field {
+		var items []string
+		for _, h := range found.Holders {
+			items = append(items, show(of(h)))
+		}
+		return field{name, strings.Join(items, ",")}
+	}
+	return ok(field{"holders", found.HolderCount}, field{"waiters", found.WaiterCount},
+		field{"paused_ms", found.PausedFor.Milliseconds()},
+		column("tokens", func(h ticketing.Holder) any { return h.Token }),
+		column("limits", func(h ticketing.Holder) any {
+			if h.Shared {
+				return wire.HolderLimitShared
+			}
+			return h.Limit
+		}),
+		column("remaining_ms", func(h ticketing.Holder) any { return h.Remaining.Milliseconds() }),
+		column("labels", func(h ticketing.Holder) any { return []byte(h.Label) }),
+		column("names", func(h ticketing.Holder) any { return []byte(h.Name) }))
+}
+
 func scope(a *adapter, ctx context.Context, f fields) answer {
 	keys, options := keysOf(f)
-	if _, many := f["keys"]; !many && f.number("try", 0) == 1 {
-		options = append(options, ticketing.WaitTimeout(0))
-	}
 	ended := ""
-	err := a.client(f).WithSet(ctx, keys, func(inner context.Context, ticket *ticketing.Ticket) error {
+	body := func(inner context.Context, ticket *ticketing.Ticket) error {
 		a.keep(f, ticket)
 		select {
 		case <-inner.Done():
@@ -298,7 +328,13 @@ func scope(a *adapter, ctx context.Context, f fields) answer {
 			return errBody
 		}
 		return nil
-	}, options...)
+	}
+	var err error
+	if _, many := f["keys"]; many {
+		err = a.client(f).WithSet(ctx, keys, body, options...)
+	} else {
+		err = a.client(f).WithTicket(ctx, keys[0], body, options...)
+	}
 	result := judge(err)
 	if err == nil || errors.Is(err, ticketing.ErrLost) && ended != "" {
 		result.fields = append(result.fields, field{"body", ended})
@@ -402,64 +438,4 @@ func open(a *adapter, ctx context.Context, f fields) answer {
 	a.clients[f.word("as", "c")] = c
 	a.opened = append(a.opened, c)
 	return ok()
-}
-
-// Harness commands that exercise the codec.
-
-func encode(_ *adapter, _ context.Context, f fields) answer {
-	values := codec.Fields{}
-	for name, value := range f {
-		if name != "dir" && name != "frame" {
-			values[name] = value
-		}
-	}
-	if _, many := f["keys"]; many {
-		keys := [][]byte{}
-		for _, key := range f.list("keys") {
-			keys = append(keys, key.([]byte))
-		}
-		values["keys"] = keys
-	}
-	data, err := codec.Encode(f.word("dir", ""), f.word("frame", ""), values)
-	if err != nil {
-		return judge(err)
-	}
-	return ok(field{"wire", data})
-}
-
-func decode(_ *adapter, _ context.Context, f fields) answer {
-	data := f["wire"].([]byte)
-	if f.word("frame", "") == "greeting" {
-		g, err := wire.ParseGreeting(data)
-		if err != nil {
-			return judge(err)
-		}
-		return ok(field{"frame", "greeting"}, field{"min_version", g.MinVersion}, field{"max_version", g.MaxVersion},
-			field{"mode", g.Mode}, field{"slot", g.Slot}, field{"nonce", g.Nonce})
-	}
-	name, values, err := codec.Decode(f.word("dir", ""), data)
-	if err != nil {
-		return judge(err)
-	}
-	result := ok(field{"frame", name})
-	for name, value := range values {
-		result.fields = append(result.fields, field{name, value})
-	}
-	return result
-}
-
-func mac(_ *adapter, _ context.Context, f fields) answer {
-	hello := wire.Hello{
-		Version: byte(f.number("version", 0)), ClientID: f.number("client_id", 0),
-		Connection: uint32(f.number("connection", 0)), Nonce: f["client_nonce"].([]byte), Label: f["label"].([]byte),
-	}
-	return ok(field{"mac", hello.Mac(f["secret"].([]byte), f["greeting"].([]byte))})
-}
-
-func proof(_ *adapter, _ context.Context, f fields) answer {
-	welcome := wire.Welcome{
-		Role: byte(f.number("role", 0)), KeepaliveS: uint16(f.number("keepalive_s", 0)),
-		Fingerprint: f["fingerprint"].([]byte), Leader: f["leader"].([]byte),
-	}
-	return ok(field{"proof", welcome.Proof(f["secret"].([]byte), f["greeting"].([]byte), f["client_nonce"].([]byte))})
 }

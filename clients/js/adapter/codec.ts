@@ -14,6 +14,8 @@ import {
   ERRORS,
   FINGERPRINT_BYTES,
   HEADER_BYTES as HEADER,
+  HOLDER_LIMIT_MIN,
+  HOLDER_LIMIT_SHARED,
   KEEPALIVE_S_MAX,
   KEEPALIVE_S_MIN,
   KEY_BYTES_MAX,
@@ -21,10 +23,12 @@ import {
   LEASE_MS_MAX,
   LEASE_MS_MIN,
   OP_ACQUIRE,
+  OP_ACQUIRE_LIMITED,
   OP_ACQUIRE_SET,
   OP_CANCEL,
   OP_EXTEND,
   OP_HELLO,
+  OP_INSPECT,
   OP_PING,
   OP_RELEASE,
   PROOF_BYTES,
@@ -33,6 +37,7 @@ import {
   REPLY_ERROR,
   REPLY_EXTENDED,
   REPLY_GRANTED,
+  REPLY_HOLDERS,
   REPLY_LEADER,
   REPLY_NOT_HELD,
   REPLY_OVERLOADED,
@@ -46,6 +51,7 @@ import {
   SET_KEYS_MIN,
 } from "../src/wire/constants_gen.js";
 import { Malformed } from "../src/wire/frames.js";
+import { isLabelText, parseHolders } from "../src/wire/holders.js";
 
 export type Direction = "client" | "server";
 export type FieldValue = number | bigint | Uint8Array | readonly Uint8Array[];
@@ -82,6 +88,10 @@ const FIELD_BYTES: Readonly<Record<string, number>> = {
   waited_ms: 4,
   reason: 1,
   code: 1,
+  limit: 2,
+  holders: 4,
+  waiters: 4,
+  paused_ms: 4,
 };
 
 function layout(name: string, op: number, fields: string, tail = ""): Layout {
@@ -96,6 +106,8 @@ const LAYOUTS: Readonly<Record<Direction, readonly Layout[]>> = {
     layout("hello", OP_HELLO, "version client_id connection client_nonce mac", "label"),
     layout("acquire", OP_ACQUIRE, "request_id wait_ms lease_ms", "key"),
     layout("acquire_set", OP_ACQUIRE_SET, "request_id wait_ms lease_ms", "keys"),
+    layout("acquire_limited", OP_ACQUIRE_LIMITED, "request_id wait_ms lease_ms limit", "key"),
+    layout("inspect", OP_INSPECT, "request_id", "key"),
     layout("release", OP_RELEASE, "request_id token", "key"),
     layout("extend", OP_EXTEND, "request_id token lease_ms", "key"),
     layout("cancel", OP_CANCEL, "request_id acquire_id", "key"),
@@ -111,6 +123,7 @@ const LAYOUTS: Readonly<Record<Direction, readonly Layout[]>> = {
     layout("extended", REPLY_EXTENDED, "request_id lease_ms"),
     layout("cancelled", REPLY_CANCELLED, "request_id"),
     layout("dropped", REPLY_DROPPED, "token reason"),
+    layout("holders", REPLY_HOLDERS, "request_id holders waiters paused_ms", "oldest"),
     layout("leader", REPLY_LEADER, "", "leader"),
     layout("error", REPLY_ERROR, "request_id code", "text"),
     layout("ping", REPLY_PING, "echo"),
@@ -199,9 +212,10 @@ export function decode(direction: Direction, data: Uint8Array): { name: string; 
   const tail = frame.subarray(at);
   if (found.tail === "keys") fields.keys = decodeKeys(tail);
   else if (found.tail !== "") fields[found.tail] = tail;
-  if (found.tail === "label" && !tail.every((byte) => byte >= 0x21 && byte <= 0x7e)) {
-    throw new Malformed("body", "label has bytes other than printable ASCII without space");
+  if (found.tail === "label" && !isLabelText(fields.version as number, tail)) {
+    throw new Malformed("body", `label has bytes that version ${fields.version} does not allow`);
   }
+  if (found.tail === "oldest") parseHolders(tail);
   return { name: found.name, fields };
 }
 
@@ -221,6 +235,7 @@ function checkLength(
 function checkValues(direction: Direction, name: string, fields: Fields): void {
   if (direction === "client") {
     if ("lease_ms" in fields) checkBounds(fields, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX);
+    if ("limit" in fields) checkBounds(fields, "limit", HOLDER_LIMIT_MIN, HOLDER_LIMIT_SHARED);
   } else if (name === "welcome") {
     checkBounds(fields, "role", 0, ROLE_UNKNOWN);
     checkBounds(fields, "keepalive_s", KEEPALIVE_S_MIN, KEEPALIVE_S_MAX);

@@ -16,7 +16,7 @@ import {
   type Ticket,
   VERSION,
 } from "../src/index.js";
-import { SPEC_DIGEST } from "../src/wire/constants_gen.js";
+import { HOLDER_LIMIT_SHARED, SPEC_DIGEST } from "../src/wire/constants_gen.js";
 import * as handshake from "../src/wire/handshake.js";
 import * as codec from "./codec.js";
 
@@ -109,6 +109,8 @@ function terms(fields: Fields, signal: AbortSignal): AcquireOptions {
     leaseMs: milliseconds(fields, "lease"),
     waitTimeoutMs: milliseconds(fields, "wait"),
     autoExtend: flag(fields, "auto_extend"),
+    limit: "limit" in fields ? Number(fields.limit) : undefined,
+    shared: flag(fields, "shared"),
     signal,
   });
 }
@@ -179,8 +181,8 @@ export class Verbs {
       secret: "secret" in fields ? bytes(fields, "secret") : undefined,
       clientId: "client_id" in fields ? BigInt(fields.client_id as number) : undefined,
       seed: "seed" in fields ? bytes(fields, "seed") : undefined,
-      label: text(fields, "label"),
-      name: text(fields, "name"),
+      label: "label" in fields ? bytes(fields, "label") : undefined,
+      name: text(fields, "name")?.replaceAll("\ufffd", "\udc80"), // Invalid bytes stay invalid.
       keyPrefix: "key_prefix" in fields ? bytes(fields, "key_prefix") : undefined,
       leaseMs: milliseconds(fields, "lease"),
       waitTimeoutMs: milliseconds(fields, "wait"),
@@ -201,7 +203,7 @@ export class Verbs {
 
   async #scope(fields: Fields, signal: AbortSignal): Promise<Fields> {
     let ended = "";
-    const options = terms(fields, signal);
+    const options = { ...terms(fields, signal), ...(fields.try ? { waitTimeoutMs: 0 } : {}) };
     const key = "keys" in fields ? list(fields.keys) : bytes(fields, "key");
     try {
       await this.#client(fields).withTicket(key, options, async (ticket) => {
@@ -218,6 +220,21 @@ export class Verbs {
       throw error instanceof LostError ? new Ended("lost", ended) : error;
     }
     return { body: ended };
+  }
+
+  async #inspect(fields: Fields, signal: AbortSignal): Promise<Fields> {
+    const key = keyOf(bytes(fields, "key"), Boolean(fields.text));
+    const { holders, ...found } = await this.#client(fields).inspect(key, { signal });
+    return {
+      holders: found.holderCount,
+      waiters: found.waiterCount,
+      paused_ms: found.pausedForMs,
+      tokens: holders.map(({ token }) => token),
+      limits: holders.map(({ limit }) => limit ?? HOLDER_LIMIT_SHARED),
+      remaining_ms: holders.map(({ remainingMs }) => remainingMs),
+      labels: holders.map(({ label }) => asBytes(label)),
+      names: holders.map(({ name }) => asBytes(name)),
+    };
   }
 
   async #waitLost(fields: Fields): Promise<undefined> {
@@ -316,6 +333,7 @@ export class Verbs {
     },
     ticket: async (fields) => ticketFields(this.#ticket(fields)),
     wait_lost: (fields) => this.#waitLost(fields),
+    inspect: (fields, signal) => this.#inspect(fields, signal),
     ping: async (fields, signal) => void (await this.#client(fields).ping({ signal })),
     close: async (fields) => void (await this.#client(fields).close()),
     events: async (fields) => {

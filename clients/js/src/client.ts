@@ -1,18 +1,33 @@
 /** The public client API. */
 
 import { monotonicMs } from "./clock.js";
-import { type NamedKey, namedKey, namedSet, typeOf } from "./core/arguments.js";
+import {
+  checkExclusive,
+  type NamedKey,
+  namedKey,
+  namedSet,
+  typeOf,
+  wireKey,
+} from "./core/arguments.js";
 import type { Request } from "./core/requests.js";
 import type { HeldTicket } from "./core/tickets.js";
 import { Driver } from "./driver.js";
 import { HeldError, InvalidArgumentError, LostError } from "./errors.js";
 import type { Key } from "./events.js";
-import type { AcquireOptions, ClientLike, SignalOptions, TryOptions } from "./interfaces.js";
+import type { Inspection } from "./inspection.js";
+import type {
+  AcquireOptions,
+  ClientLike,
+  Inspector,
+  SignalOptions,
+  TryOptions,
+} from "./interfaces.js";
 import { type ClientOptions, checkNames, coreSettings, targetOf, transportOf } from "./options.js";
 import { SIGNAL_ONLY, signalOf, Ticket } from "./ticket.js";
 
-export const TRY_NAMES = new Set(["leaseMs", "autoExtend", "signal"]);
-export const ACQUIRE_NAMES = new Set(["leaseMs", "waitTimeoutMs", "autoExtend", "signal"]);
+export const ADOPT_NAMES = new Set(["leaseMs", "autoExtend", "signal"]);
+export const TRY_NAMES = new Set([...ADOPT_NAMES, "limit", "shared"]);
+export const ACQUIRE_NAMES = new Set([...TRY_NAMES, "waitTimeoutMs"]);
 
 /** Closes clients that are garbage-collected while still open. */
 const dropped = new FinalizationRegistry<Driver>((driver) => {
@@ -27,7 +42,7 @@ const dropped = new FinalizationRegistry<Driver>((driver) => {
  * Any number of concurrent calls share its single connection. The client keeps the process alive
  * only while a call is pending.
  */
-export class Client implements ClientLike {
+export class Client implements ClientLike, Inspector {
   readonly #driver: Driver;
 
   /** Use `connect` or `createClient` to create a client. */
@@ -101,7 +116,8 @@ export class Client implements ClientLike {
   }
 
   /**
-   * Acquires a key, given as a string (sent as UTF-8) or as bytes.
+   * Acquires a key, given as a string (sent as UTF-8) or as bytes. The ticket is exclusive unless
+   * you set `limit` or `shared`.
    *
    * The key must be 1 to 128 bytes long, including the client's prefix. A waiting call keeps its
    * place in the queue across reconnects. If the signal aborts at any point, the call rejects with
@@ -121,10 +137,11 @@ export class Client implements ClientLike {
    *
    * Requests for overlapping sets never deadlock. Requests are served in strict arrival order, so
    * while this request is waiting, later ones can't take any of its keys, even those that are free.
-   * In all other respects, this method behaves like `acquire`.
+   * A set is always exclusive. In all other respects, this method behaves like `acquire`.
    */
   async acquireSet(keys: Iterable<Key>, options: AcquireOptions = {}): Promise<Ticket> {
     checkNames("options of acquireSet", options, ACQUIRE_NAMES);
+    checkExclusive(options);
     return this.#acquire(namedSet(keys, this.#driver.core.settings.keyPrefix), options);
   }
 
@@ -159,7 +176,7 @@ export class Client implements ClientLike {
    * only if it has already been adopted.
    */
   async adopt(reference: string, options: TryOptions = {}): Promise<Ticket> {
-    checkNames("options of adopt", options, TRY_NAMES);
+    checkNames("options of adopt", options, ADOPT_NAMES);
     const driver = this.#driver;
     const held = await driver.call<HeldTicket, Request>(
       (waiter, nowMs) => driver.core.adopt(reference, options, waiter, nowMs),
@@ -167,6 +184,24 @@ export class Client implements ClientLike {
       (request) => driver.abandon(request),
     );
     return new Ticket(this, driver, held);
+  }
+
+  /**
+   * Reports who holds a key and how many wait for it. The answer may be outdated when it arrives,
+   * so never use it instead of a lock.
+   *
+   * Rejects with ReplyTimeoutError, AuthError, InvalidArgumentError (also if the server is too old)
+   * or ClosedError.
+   */
+  async inspect(key: Key, options: SignalOptions = {}): Promise<Inspection> {
+    checkNames("options of inspect", options, SIGNAL_ONLY);
+    const driver = this.#driver;
+    const sent = wireKey(key, driver.core.settings.keyPrefix);
+    return driver.call<Inspection, Request>(
+      (waiter, nowMs) => driver.core.inspect(sent, waiter, nowMs),
+      signalOf(options),
+      (request) => driver.abandon(request),
+    );
   }
 
   /**

@@ -27,6 +27,7 @@ export {
   WaitTimeoutError,
 } from "./errors.js";
 export type * from "./events.js";
+export type * from "./inspection.js";
 export type * from "./interfaces.js";
 export { type ClientOptions, type Logger, type TlsOptions, VERSION } from "./options.js";
 export { FakeClient, FakeTicket } from "./testing.js";

@@ -3,6 +3,7 @@
 import type { WaitTimeout } from "./core/arguments.js";
 import type { LostReason } from "./errors.js";
 import type { Key } from "./events.js";
+import type { Inspection } from "./inspection.js";
 
 /** The options common to all calls. */
 export interface SignalOptions {
@@ -21,6 +22,16 @@ export interface TryOptions extends SignalOptions {
    * Whether to renew the lease automatically. Defaults to true unless you specify a lease duration.
    */
   readonly autoExtend?: boolean | undefined;
+  /**
+   * Makes the key a semaphore: the ticket tolerates this many holders (1 to 65,534), including
+   * itself. If a key's holders have different limits, the smallest applies. Not for sets or `adopt`.
+   */
+  readonly limit?: number | undefined;
+  /**
+   * Acquires the key as a reader, which tolerates any number of holders but never overtakes a
+   * waiting writer. A plain acquire is the writer. Not for sets or `adopt`, or with `limit`.
+   */
+  readonly shared?: boolean | undefined;
 }
 
 /** The options for acquire, acquireSet and withTicket. */
@@ -66,4 +77,9 @@ export interface ClientLike extends AsyncDisposable {
   adopt(reference: string, options?: TryOptions): Promise<TicketLike>;
   ping(options?: SignalOptions): Promise<void>;
   close(): Promise<void>;
+}
+
+/** The part of a client that reports who holds a key. See `Client` for details. */
+export interface Inspector {
+  inspect(key: Key, options?: SignalOptions): Promise<Inspection>;
 }

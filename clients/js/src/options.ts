@@ -8,6 +8,7 @@ import { createSecureContext, type SecureContext } from "node:tls";
 import { fileURLToPath } from "node:url";
 import * as args from "./core/arguments.js";
 import type { LogLevel } from "./core/effects.js";
+import { givenLabels, type Labels, makeLabels } from "./core/labels.js";
 import type { CoreSettings } from "./core/settings.js";
 import { DEFAULT_TARGET, parseUrl, type Target } from "./core/urls.js";
 import { InvalidArgumentError } from "./errors.js";
@@ -54,8 +55,8 @@ export interface ClientOptions {
    */
   readonly secret?: string | Uint8Array | undefined;
   /**
-   * This client's name in the server's logs. Defaults to TICKETING_NAME, or to `host:pid` if that
-   * is unset.
+   * This client's name in the server's logs and in `inspect`. Defaults to TICKETING_NAME, or to
+   * `host:pid` if that is unset.
    */
   readonly name?: string | undefined;
   /** A prefix added to every key sent to the server. `ticket.key` does not include it. */
@@ -71,8 +72,8 @@ export interface ClientOptions {
   /** How long to retry the initial connection. The default of 0 tries each endpoint once. */
   readonly connectForMs?: number | undefined;
   /**
-   * How long a `tryAcquire`, `extend`, `release`, `adopt` or `ping` call waits for a reply.
-   * Defaults to 10,000.
+   * How long a `tryAcquire`, `extend`, `release`, `adopt`, `inspect` or `ping` call waits for a
+   * reply. Defaults to 10,000.
    */
   readonly replyTimeoutMs?: number | undefined;
   /** Whether `close` cancels pending acquires and releases held tickets. Defaults to true. */
@@ -144,7 +145,7 @@ export function coreSettings(options: ClientOptions, target: Target): CoreSettin
     endpoints: target.endpoints,
     clientId: clientIdOf(options.clientId),
     seed: seedOf(options.seed),
-    label: labelOf(options),
+    labels: labelsOf(options),
     secret: args.checkSecret(secretOf(options)),
     fingerprint: fingerprintOf(options.fingerprint),
     keyPrefix: args.wirePrefix(options.keyPrefix ?? ""),
@@ -268,10 +269,10 @@ function seedOf(seed: Uint8Array | undefined): Uint8Array {
   return Uint8Array.from(seed);
 }
 
-function labelOf(options: ClientOptions): Uint8Array {
-  if (options.label !== undefined) return args.checkLabel(options.label);
+function labelsOf(options: ClientOptions): Labels {
+  if (options.label !== undefined) return givenLabels(options.label);
   const name = options.name ?? variable("TICKETING_NAME");
-  return args.makeLabel(name ?? `${hostname()}:${process.pid}`, VERSION);
+  return makeLabels(name ?? `${hostname()}:${process.pid}`, VERSION);
 }
 
 function fingerprintOf(pinned: string | Uint8Array | undefined): Uint8Array | undefined {

@@ -1,8 +1,9 @@
 /** Fake clients and tickets for testing your program. */
 
-import { ACQUIRE_NAMES, isAbortOf, TRY_NAMES } from "./client.js";
+import { ACQUIRE_NAMES, ADOPT_NAMES, isAbortOf, TRY_NAMES } from "./client.js";
 import { monotonicMs } from "./clock.js";
 import {
+  checkExclusive,
   checkFlag,
   leaseMs as checkLease,
   formatReference,
@@ -12,6 +13,7 @@ import {
   type WireKey,
   waitMs,
   wireKey,
+  wireLimit,
 } from "./core/arguments.js";
 import {
   ClosedError,
@@ -23,15 +25,19 @@ import {
   WaitTimeoutError,
 } from "./errors.js";
 import type { Key } from "./events.js";
+import type { Inspection } from "./inspection.js";
 import type {
   AcquireOptions,
   ClientLike,
+  Inspector,
   SignalOptions,
   TicketLike,
   TryOptions,
 } from "./interfaces.js";
-import { checkNames } from "./options.js";
+import { checkNames, VERSION } from "./options.js";
 import { SIGNAL_ONLY, signalOf } from "./ticket.js";
+import { HOLDER_LIMIT_SHARED, INSPECT_HOLDERS_MAX } from "./wire/constants_gen.js";
+import { holderOf } from "./wire/holders.js";
 
 type Body<T> = (ticket: FakeTicket) => T | PromiseLike<T>;
 
@@ -126,23 +132,31 @@ export class FakeTicket implements TicketLike {
   }
 }
 
+/** A ticket of the fake client with its limit. Adoption replaces the ticket. */
+interface Grant {
+  ticket: FakeTicket;
+  readonly limit: number;
+}
+
 /**
  * A fake client that needs no server. See `Client` for details of each member.
  *
- * Its locks are not shared with other clients, and it never waits for a key. Acquiring a held key
- * rejects immediately, with HeldError if `waitTimeoutMs` is 0 and WaitTimeoutError otherwise.
- * Tokens start at 1, and lease options are checked, but have no effect.
+ * Its locks are not shared with other clients, and it never waits for a key. An acquire that would
+ * have to wait rejects immediately, with HeldError if `waitTimeoutMs` is 0 and WaitTimeoutError
+ * otherwise. Tokens start at 1, and every holder is named "fake". Lease options are checked, but
+ * have no effect.
  */
-export class FakeClient implements ClientLike {
-  /** The latest ticket for each key, whether or not it is still held. */
-  readonly #tickets = new Map<WireKey, FakeTicket>();
+export class FakeClient implements ClientLike, Inspector {
+  /** The grants of each key in token order. `#holders` leaves out those that have ended. */
+  readonly #grants = new Map<WireKey, Grant[]>();
   #lastToken = 0n;
   #isClosed = false;
 
-  /** Simulates an operator releasing the key. The ticket that holds the key, if any, is lost. */
+  /** Simulates an operator releasing the key. Every ticket that holds the key is lost. */
   lose(key: Key): void {
-    const ticket = this.#tickets.get(wireKey(key));
-    if (ticket && !handedOver.delete(ticket)) ticket.lose();
+    for (const { ticket } of this.#holders(wireKey(key))) {
+      if (!handedOver.delete(ticket)) ticket.lose();
+    }
   }
 
   async withTicket<T>(
@@ -151,7 +165,9 @@ export class FakeClient implements ClientLike {
   ): Promise<T> {
     const [options, body] = rest.length === 1 ? [{}, rest[0]] : rest;
     if (typeof body !== "function") throw new InvalidArgumentError("withTicket takes a function");
-    const ticket = await this.acquireSet(Array.isArray(key) ? key : [key], options ?? {});
+    const ticket = await (Array.isArray(key)
+      ? this.acquireSet(key, options ?? {})
+      : this.acquire(key as Key, options ?? {}));
     try {
       const result = await body(ticket);
       await ticket.release();
@@ -162,39 +178,41 @@ export class FakeClient implements ClientLike {
     }
   }
 
-  acquire(key: Key, options?: AcquireOptions): Promise<FakeTicket> {
-    return this.acquireSet([key], options);
+  async acquire(key: Key, options: AcquireOptions = {}): Promise<FakeTicket> {
+    this.#checkCall("acquire", options, ACQUIRE_NAMES);
+    return this.#grant([key], options);
   }
 
   async acquireSet(keys: Iterable<Key>, options: AcquireOptions = {}): Promise<FakeTicket> {
-    this.#checkCall("acquire", options, ACQUIRE_NAMES);
-    const sorted = namedSet(keys, "").map(({ shown }) => shown);
-    if (sorted.some((key) => this.#isHeld(key))) {
-      const Failure = options.waitTimeoutMs === 0 ? HeldError : WaitTimeoutError;
-      throw new Failure(`${sorted.join(", ")} is held`);
-    }
-    const ticket = new FakeTicket(++this.#lastToken, ...sorted);
-    for (const key of sorted) this.#tickets.set(wireKey(key), ticket);
-    return ticket;
+    this.#checkCall("acquireSet", options, ACQUIRE_NAMES);
+    checkExclusive(options);
+    return this.#grant(keys, options);
   }
 
   async tryAcquire(key: Key, options: TryOptions = {}): Promise<FakeTicket | null> {
     this.#checkCall("tryAcquire", options, TRY_NAMES);
-    return this.#isHeld(key) ? null : this.acquire(key, options);
+    return this.#hasRoom(wireKey(key), wireLimit(options)) ? this.acquire(key, options) : null;
   }
 
   async adopt(reference: string, options: TryOptions = {}): Promise<FakeTicket> {
-    this.#checkCall("adopt", options, TRY_NAMES);
+    this.#checkCall("adopt", options, ADOPT_NAMES);
     const { token, key } = parseReference(reference);
-    const previous = this.#tickets.get(key);
-    if (previous?.token !== token || !handedOver.delete(previous)) {
+    const grant = this.#holders(key).find(({ ticket }) => ticket.token === token);
+    if (grant === undefined || !handedOver.delete(grant.ticket)) {
       throw new NotHeldError(`no ticket is waiting to be adopted as ${reference}`);
     }
-    const ticket = new FakeTicket(token, shownKey(key));
-    for (const [wire, holder] of this.#tickets) {
-      if (holder === previous) this.#tickets.set(wire, ticket);
-    }
-    return ticket;
+    grant.ticket = new FakeTicket(token, shownKey(key));
+    return grant.ticket;
+  }
+
+  async inspect(key: Key, options: SignalOptions = {}): Promise<Inspection> {
+    this.#checkCall("inspect", options, SIGNAL_ONLY);
+    const all = this.#holders(wireKey(key));
+    const label = `fake;javascript/${VERSION}`;
+    const holders = all
+      .slice(0, INSPECT_HOLDERS_MAX)
+      .map(({ ticket, limit }) => holderOf(ticket.token, limit, ticket.leaseMs, label));
+    return { holders, holderCount: all.length, waiterCount: 0, pausedForMs: 0 };
   }
 
   async ping(options: SignalOptions = {}): Promise<void> {
@@ -203,16 +221,36 @@ export class FakeClient implements ClientLike {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const ticket of this.#tickets.values()) ticket.lose("closed");
+    for (const { ticket } of [...this.#grants.values()].flat()) ticket.lose("closed");
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  #isHeld(key: Key): boolean {
-    const ticket = this.#tickets.get(wireKey(key));
-    return ticket !== undefined && (ticket.remainingMs > 0 || handedOver.has(ticket));
+  #grant(keys: Iterable<Key>, options: AcquireOptions): FakeTicket {
+    const named = namedSet(keys, "");
+    const sorted = named.map(({ shown }) => shown);
+    const limit = wireLimit(options);
+    if (!named.every(({ wire }) => this.#hasRoom(wire, limit))) {
+      const Failure = options.waitTimeoutMs === 0 ? HeldError : WaitTimeoutError;
+      throw new Failure(`${sorted.join(", ")} is held`);
+    }
+    const grant = { ticket: new FakeTicket(++this.#lastToken, ...sorted), limit };
+    for (const { wire } of named) this.#grants.set(wire, [...this.#holders(wire), grant]);
+    return grant.ticket;
+  }
+
+  #holders(key: WireKey): Grant[] {
+    const grants = this.#grants.get(key) ?? [];
+    return grants.filter(({ ticket }) => ticket.remainingMs > 0 || handedOver.has(ticket));
+  }
+
+  /** Whether one more holder would exceed neither its own limit nor any holder's. */
+  #hasRoom(key: WireKey, ownLimit: number): boolean {
+    const holders = this.#holders(key);
+    const smallest = holders.reduce((least, { limit }) => Math.min(least, limit), ownLimit);
+    return smallest === HOLDER_LIMIT_SHARED || holders.length < smallest;
   }
 
   #checkCall(call: string, options: AcquireOptions, known: ReadonlySet<string>): void {

@@ -7,6 +7,7 @@ import { inspect } from "node:util";
 import { SleepAwareClock } from "../src/clock.js";
 import * as args from "../src/core/arguments.js";
 import { Deadlines, NEVER } from "../src/core/deadlines.js";
+import { givenLabels, type Labels, makeLabels } from "../src/core/labels.js";
 import { parseAddress, parseUrl } from "../src/core/urls.js";
 import { connect, InvalidArgumentError, VERSION } from "../src/index.js";
 
@@ -98,11 +99,21 @@ test("REQ-ARGS-SET: sorted by unsigned bytes, doubles are one key", () => {
 });
 
 test("REQ-BYTES-LABEL: the name is cleaned and cut, the tail stays", () => {
-  const label = (name: string) => Buffer.from(args.makeLabel(name, "0.1.0")).toString();
-  assert.equal(label("a b\té😀"), "a_b___;javascript/0.1.0");
-  assert.equal(label("x".repeat(100)).length, 64);
-  assert.ok(label("x".repeat(100)).endsWith("x;javascript/0.1.0"));
-  assert.throws(() => args.checkLabel("a b"), InvalidArgumentError);
+  const both = ({ text, ascii }: Labels) => [text, ascii].map((bytes) => `${Buffer.from(bytes)}`);
+  const tail = ";javascript/0.1.0";
+  const x = "x".repeat(63 - tail.length);
+  for (const [name, text, ascii] of [
+    ["a b\té😀", "a b_é😀", "a_b___"],
+    ["\x7f\x85\ud800\ufffd", "___\ufffd", "____"],
+    [`${x}xxx`, `${x}x`, `${x}x`],
+    [`${x}請x`, x, `${x}_`],
+  ]) {
+    assert.deepEqual(both(makeLabels(name, "0.1.0")), [text + tail, ascii + tail]);
+  }
+  assert.deepEqual(both(givenLabels("ä b")), ["ä b", "___b"]);
+  for (const bad of ["", "a\n", "\x9f", "\ud800", Uint8Array.of(0xc3), "x".repeat(65)]) {
+    assert.throws(() => givenLabels(bad), InvalidArgumentError);
+  }
 });
 
 test("references keep every byte", () => {

@@ -15,14 +15,15 @@ const TWO = { endpoints: [A, B] };
 
 test("REQ-BYTES-SOURCE REQ-BYTES-NONCE REQ-HELLO-MAC: hello is derived and counted", () => {
   const rig = new Rig({ secret: Buffer.from("s3"), connectForMs: 60_000 }).open();
-  const { seed, label, secret } = rig.core.settings;
+  const { seed, labels, secret } = rig.core.settings;
   for (const n of [1, 2, 3]) {
+    const [version, label] = n === 1 ? [4, labels.ascii] : [5, labels.text];
     rig.untilConnecting();
-    rig.greet();
+    rig.greet(4, 3 + n);
     const nonce = clientNonce(seed, n);
-    const mac = clientMac(secret, rig.greeting, 4, 42n, n, nonce, label);
+    const mac = clientMac(secret, rig.greeting, version, 42n, n, nonce, label);
     const fields = {
-      version: 4,
+      version,
       client_id: 42n,
       connection: n,
       client_nonce: nonce,
@@ -251,10 +252,10 @@ test("REQ-CONN-STALE: what an earlier connection says does not count", () => {
 
 test("REQ-CONN-VERSION: without a common version it closes without a hello and says so", () => {
   const rig = new Rig(TWO).open();
-  rig.greet(5, 9);
+  rig.greet(6, 9);
   assert.equal(rig.output().length, 0);
   rig.greet(1, 3);
-  assert.match(rig.opened.error.message, /no common version.*5 to 9/);
+  assert.match(rig.opened.error.message, /no common version.*6 to 9/);
 });
 
 test("REQ-CONN-FINGERPRINT: a pinned cluster is the only one", () => {

@@ -26,7 +26,7 @@ const SETTINGS: CoreSettings = {
   endpoints: [A],
   clientId: 42n,
   seed: Uint8Array.from({ length: 16 }, (_, at) => at),
-  label: Buffer.from("test;javascript/0"),
+  labels: { text: Buffer.from("a test;javascript/0"), ascii: Buffer.from("a_test;javascript/0") },
   secret: Buffer.alloc(0),
   fingerprint: undefined,
   keyPrefix: "",
@@ -95,6 +95,8 @@ export class Rig {
   searches = 0;
   readonly opened = new Outcome();
   greeting = Buffer.alloc(0);
+  /** The highest version that the next greeting offers. */
+  maxVersion = 5;
 
   constructor(changes: Partial<CoreSettings> = {}) {
     this.core = new ClientCore({ ...SETTINGS, ...changes });
@@ -188,7 +190,7 @@ export class Rig {
   }
 
   /** Establishes the connection and sends the server's greeting. */
-  greet(low = 4, high = 4): void {
+  greet(low = 4, high = this.maxVersion): void {
     this.core.connected(this.serial, this.now);
     const nonce = Buffer.alloc(16, 100);
     this.greeting = Buffer.concat([GREETING_MAGIC, Buffer.of(low, high, 0, 255), nonce]);
@@ -284,6 +286,13 @@ export class Rig {
   adopt(reference: string, terms: Terms = { leaseMs: 10_000 }): Call {
     const outcome = new Outcome();
     const request = this.core.adopt(reference, terms, outcome, this.now);
+    this.run();
+    return { request, outcome };
+  }
+
+  inspect(key = "k"): Call {
+    const outcome = new Outcome();
+    const request = this.core.inspect(key, outcome, this.now);
     this.run();
     return { request, outcome };
   }

@@ -72,3 +72,11 @@ test("closing a fake client loses its tickets and fails later calls", async () =
   assert.equal(ticket.lostReason, "closed");
   await assert.rejects(client.ping(), ClosedError);
 });
+
+test("a loss in a fake client ends every ticket of the key", async () => {
+  const client = new FakeClient();
+  const readers = await Promise.all([1, 2].map(() => client.acquire("k", { shared: true })));
+  client.lose("k");
+  assert.ok(readers.every(({ isLost }) => isLost));
+  assert.ok(await client.tryAcquire("k"));
+});

@@ -2,14 +2,21 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { type ClientLike, connect, FakeClient } from "../src/index.js";
+import {
+  type AcquireOptions,
+  type ClientLike,
+  connect,
+  FakeClient,
+  type Inspector,
+  VERSION,
+} from "../src/index.js";
 import { QUIET, Server } from "./server.js";
 
 const server = await Server.start();
 after(() => server[Symbol.asyncDispose]());
 
-const MAKERS: Record<string, () => Promise<ClientLike>> = {
-  real: () => connect(server.url, { logger: QUIET }),
+const MAKERS: Record<string, () => Promise<ClientLike & Inspector>> = {
+  real: () => connect(server.url, { logger: QUIET, name: "fake" }),
   fake: async () => new FakeClient(),
 };
 
@@ -24,6 +31,9 @@ for (const [name, make] of Object.entries(MAKERS)) {
       { autoExtend: 1 },
       { signal: {} },
       { waitTimeoutMs: -1 },
+      ...[0, -1, 2.5, 65_535, Number.NaN, "2", 2n, null].map((limit) => ({ limit })),
+      { shared: 1 },
+      { limit: 1, shared: true },
       5,
     ] as never[];
     const calls: (() => Promise<unknown>)[] = [
@@ -33,10 +43,17 @@ for (const [name, make] of Object.entries(MAKERS)) {
         () => client.tryAcquire("held", options),
         () => client.withTicket("k", options, () => {}),
         () => client.adopt("1:k", options),
+        () => client.inspect("k", options),
         () => client.ping(options),
         () => ticket.extend(1, options),
         () => ticket.release(options),
       ]),
+      ...[{ limit: 1 }, { limit: 2 }, { shared: true }].flatMap((options) => [
+        () => client.acquireSet(["k"], options),
+        () => client.withTicket(["k"], options, () => {}),
+        () => client.adopt("1:k", options),
+      ]),
+      () => client.inspect(""),
       () => client.acquire(""),
       () => client.acquire(["k"] as never),
       () => client.acquireSet("k" as never),
@@ -47,6 +64,42 @@ for (const [name, make] of Object.entries(MAKERS)) {
     for (const call of calls) await assert.rejects(call, { kind: "invalid_argument" }, `${call}`);
     assert.equal(await client.tryAcquire("held"), null);
     assert.ok(await client.tryAcquire("k"));
+  });
+
+  test(`the ${name} client applies the smallest limit`, async () => {
+    await using client = await make();
+    const refuses = async (options: AcquireOptions) =>
+      assert.equal(await client.tryAcquire("s", options), null);
+    const reader = await client.acquire("s", { shared: true });
+    await refuses({ shared: false });
+    await refuses({ limit: 1 });
+    const strict = await client.acquire("s", { limit: 2, shared: false });
+    await refuses({ shared: true });
+    await refuses({ limit: 65_534 });
+    await strict.release();
+    const second = await client.acquire("s", { limit: 3 });
+    await refuses({ limit: 2 });
+    await client.withTicket("s", { shared: true }, () => {});
+    await (await client.adopt(second.handOver())).release();
+    await refuses({});
+    await reader.release();
+    assert.ok(await client.acquireSet(["s"], { shared: false, waitTimeoutMs: 0 }));
+  });
+
+  test(`the ${name} client lists the oldest holders`, async () => {
+    await using client = await make();
+    const nobody = { holders: [], holderCount: 0, waiterCount: 0, pausedForMs: 0 };
+    assert.deepEqual(await client.inspect("i"), nobody);
+    const tickets = await Promise.all([
+      client.acquire("i", { limit: 20 }),
+      ...Array.from({ length: 17 }, () => client.acquire("i", { shared: true })),
+    ]);
+    const { holders, holderCount } = await client.inspect("i");
+    assert.deepEqual([holderCount, holders.length, holders[15].shared], [18, 16, true]);
+    const { remainingMs, ...first } = holders[0];
+    const who = { label: `fake;javascript/${VERSION}`, name: "fake" };
+    assert.deepEqual(first, { token: tickets[0].token, limit: 20, shared: false, ...who });
+    assert.ok(remainingMs > 0);
   });
 
   test(`the ${name} client releases on every way out`, async () => {

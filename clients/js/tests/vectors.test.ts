@@ -14,7 +14,7 @@ const VECTORS = new URL("../../../../spec/vectors/", import.meta.url);
 const META = new Set("id frame dir flags why wire error layer answer hash result".split(" "));
 const WIDE = new Set("client_id request_id token acquire_id echo".split(" "));
 const BYTES = new Set(
-  "key keys label leader text mac proof client_nonce fingerprint secret greeting seed nonce magic".split(
+  "key keys label leader text mac proof client_nonce fingerprint secret greeting seed nonce magic oldest".split(
     " ",
   ),
 );
@@ -45,14 +45,14 @@ function fieldsOf(stanza: Stanza): Fields {
 }
 
 test("the files are there", () => {
-  const names = readdirSync(VECTORS).filter((name) => /^v4-.*\.vec$/.test(name));
+  const names = readdirSync(VECTORS).filter((name) => /^v5-.*\.vec$/.test(name));
   const expected = "client client-malformed hashes preambles server server-malformed".split(" ");
-  assert.deepEqual(names.sort(), expected.map((name) => `v4-${name}.vec`).sort());
+  assert.deepEqual(names.sort(), expected.map((name) => `v5-${name}.vec`).sort());
 });
 
 for (const direction of ["client", "server"] satisfies Direction[]) {
   test(`REQ-FRAME-BYTES: each frame of a ${direction} encodes and decodes`, () => {
-    const seen = stanzas(`v4-${direction}.vec`);
+    const seen = stanzas(`v5-${direction}.vec`);
     assert.ok(seen.length > 100);
     for (const stanza of seen) {
       const [wire, fields] = [hex(stanza.wire), fieldsOf(stanza)];
@@ -63,7 +63,7 @@ for (const direction of ["client", "server"] satisfies Direction[]) {
   });
 
   test(`REQ-FRAME-OP REQ-FRAME-LENGTH: what no correct ${direction} sends is refused`, () => {
-    const seen = stanzas(`v4-${direction}-malformed.vec`);
+    const seen = stanzas(`v5-${direction}-malformed.vec`);
     assert.ok(seen.length > 100);
     for (const stanza of seen) {
       assert.throws(
@@ -82,7 +82,8 @@ function told(reply: Reply, names: string[]): Fields {
     if (name === "token") return reply.token;
     if (name === "keepalive_s") return reply.keepaliveS;
     if (name === "fingerprint" || name === "proof") return reply[name];
-    return name === "leader" || name === "text" ? reply.tail : reply.value;
+    if (name === "holders" || name === "waiters") return reply[name];
+    return ["leader", "text", "oldest"].includes(name) ? reply.tail : reply.value;
   };
   return Object.fromEntries(names.map((name) => [name, value(name)]));
 }
@@ -95,7 +96,7 @@ function read(data: Buffer, reader = new ReplyReader()): Reply[] {
 }
 
 test("REQ-FRAME-SPLIT: the reader sees the same whole and byte by byte", () => {
-  const seen = stanzas("v4-server.vec");
+  const seen = stanzas("v5-server.vec");
   const batch = Buffer.concat(seen.map(({ wire }) => hex(wire)));
   const whole = read(batch);
   assert.equal(whole.length, seen.length);
@@ -115,7 +116,7 @@ test("REQ-FRAME-SPLIT: the reader sees the same whole and byte by byte", () => {
 });
 
 test("REQ-FRAME-LENGTH: the reader refuses a header before its body", () => {
-  const headers = stanzas("v4-server-malformed.vec").filter(({ layer }) => layer === "frame");
+  const headers = stanzas("v5-server-malformed.vec").filter(({ layer }) => layer === "frame");
   assert.ok(headers.length > 0);
   for (const { wire, id } of headers) {
     const head = hex(wire).subarray(0, 3);
@@ -124,7 +125,7 @@ test("REQ-FRAME-LENGTH: the reader refuses a header before its body", () => {
 });
 
 test("greetings are read, spoilt ones refused", () => {
-  const greetings = stanzas("v4-preambles.vec").filter(({ frame }) => frame === "greeting");
+  const greetings = stanzas("v5-preambles.vec").filter(({ frame }) => frame === "greeting");
   assert.ok(greetings.length > 5);
   for (const stanza of greetings) {
     const wire = hex(stanza.wire);
@@ -143,7 +144,7 @@ test("greetings are read, spoilt ones refused", () => {
 
 test("REQ-HELLO-MAC REQ-CONN-PROOF REQ-BYTES-NONCE: hashes", () => {
   const seen = new Set<string>();
-  for (const stanza of stanzas("v4-hashes.vec")) {
+  for (const stanza of stanzas("v5-hashes.vec")) {
     // biome-ignore lint/suspicious/noExplicitAny: the spec says which types the fields have
     const f = fieldsOf(stanza) as any;
     const result = {

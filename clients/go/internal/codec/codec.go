@@ -53,12 +53,18 @@ var (
 	waitedMs    = field{name: "waited_ms", size: 4}
 	reason      = field{name: "reason", size: 1}
 	code        = field{name: "code", size: 1}
+	limit       = field{name: "limit", size: 2}
+	holders     = field{name: "holders", size: 4}
+	waiters     = field{name: "waiters", size: 4}
+	pausedMs    = field{name: "paused_ms", size: 4}
 )
 
 var clientFrames = []layout{
 	{"hello", wire.OpHello, []field{version, clientID, connection, clientNonce, clientMac}, "label"},
 	{"acquire", wire.OpAcquire, []field{requestID, waitMs, leaseMs}, "key"},
 	{"acquire_set", wire.OpAcquireSet, []field{requestID, waitMs, leaseMs}, "keys"},
+	{"acquire_limited", wire.OpAcquireLimited, []field{requestID, waitMs, leaseMs, limit}, "key"},
+	{"inspect", wire.OpInspect, []field{requestID}, "key"},
 	{"release", wire.OpRelease, []field{requestID, token}, "key"},
 	{"extend", wire.OpExtend, []field{requestID, token, leaseMs}, "key"},
 	{"cancel", wire.OpCancel, []field{requestID, acquireID}, "key"},
@@ -75,6 +81,7 @@ var serverFrames = []layout{
 	{"extended", wire.ReplyExtended, []field{requestID, leaseMs}, ""},
 	{"cancelled", wire.ReplyCancelled, []field{requestID}, ""},
 	{"dropped", wire.ReplyDropped, []field{token, reason}, ""},
+	{"holders", wire.ReplyHolders, []field{requestID, holders, waiters, pausedMs}, "oldest"},
 	{"leader", wire.ReplyLeader, nil, "leader"},
 	{"error", wire.ReplyError, []field{requestID, code}, "text"},
 	{"ping", wire.ReplyPing, []field{echo}, ""},
@@ -221,8 +228,12 @@ func readTail(l *layout, tail []byte, values Fields) error {
 		values["keys"] = keys
 		return err
 	case "label":
-		if !wire.IsLabelText(tail) {
-			return malformed("body", "label has bytes other than printable ASCII without space")
+		if !wire.IsLabelText(byte(values["version"].(uint64)), tail) {
+			return malformed("body", "label has bytes that version %d does not allow", values["version"])
+		}
+	case "oldest":
+		if _, err := wire.ParseHolders(tail); err != nil {
+			return err
 		}
 	}
 	values[l.tail] = tail
@@ -241,6 +252,9 @@ func checkValues(direction, name string, values Fields) error {
 	if direction == "client" {
 		if lease, has := values["lease_ms"]; has && (lease.(uint64) < wire.LeaseMsMin || lease.(uint64) > wire.LeaseMsMax) {
 			return malformed("body", "lease_ms %d is not %d to %d", lease, wire.LeaseMsMin, wire.LeaseMsMax)
+		}
+		if given, has := values["limit"]; has && given.(uint64) < wire.HolderLimitMin {
+			return malformed("body", "limit %d is less than %d", given, wire.HolderLimitMin)
 		}
 		return nil
 	}

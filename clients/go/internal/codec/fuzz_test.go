@@ -10,10 +10,10 @@ import (
 // FuzzReplyReader checks that, for any input, the reader never panics, buffers at most one frame,
 // and gives the same result regardless of how the bytes are split.
 func FuzzReplyReader(f *testing.F) {
-	for _, s := range stanzas(f, "v4-server.vec") {
+	for _, s := range stanzas(f, "v5-server.vec") {
 		f.Add(unhex(f, s["wire"]), 1)
 	}
-	for _, s := range stanzas(f, "v4-server-malformed.vec") {
+	for _, s := range stanzas(f, "v5-server-malformed.vec") {
 		f.Add(unhex(f, s["wire"]), 3)
 	}
 	f.Fuzz(func(t *testing.T, data []byte, cut int) {
@@ -36,11 +36,16 @@ func opsOf(pieces ...[]byte) ([]byte, error) {
 		reply, err := reader.Next()
 		for ; reply != nil; reply, err = reader.Next() {
 			ops = append(ops, reply.Op)
+			if reply.Op == wire.ReplyHolders {
+				if _, err := wire.ParseHolders(reply.Tail); err != nil {
+					return ops, err
+				}
+			}
 		}
 		if err != nil {
 			return ops, err
 		}
-		if _, longest, _ := wire.BodyBounds(false, wire.ReplyWelcome); reader.Buffered() > wire.HeaderBytes+longest {
+		if _, longest, _ := wire.BodyBounds(false, wire.ReplyHolders); reader.Buffered() > wire.HeaderBytes+longest {
 			panic("more than a frame is kept")
 		}
 	}
@@ -50,7 +55,7 @@ func opsOf(pieces ...[]byte) ([]byte, error) {
 // FuzzDecode checks that re-encoding a decoded frame reproduces the original bytes.
 func FuzzDecode(f *testing.F) {
 	for _, direction := range []string{"client", "server"} {
-		for _, s := range stanzas(f, "v4-"+direction+".vec") {
+		for _, s := range stanzas(f, "v5-"+direction+".vec") {
 			f.Add(direction == "client", unhex(f, s["wire"]))
 		}
 	}

@@ -82,7 +82,7 @@ func (s stanza) fields(t testing.TB) Fields {
 // expected fields.
 func TestFrames(t *testing.T) {
 	for _, direction := range []string{"client", "server"} {
-		seen := stanzas(t, "v4-"+direction+".vec")
+		seen := stanzas(t, "v5-"+direction+".vec")
 		if len(seen) < 100 {
 			t.Fatalf("only %d vectors", len(seen))
 		}
@@ -105,7 +105,7 @@ func TestFrames(t *testing.T) {
 
 // The client's own frame encoders produce the same bytes as the golden vectors.
 func TestRequestFrames(t *testing.T) {
-	for _, s := range stanzas(t, "v4-client.vec") {
+	for _, s := range stanzas(t, "v5-client.vec") {
 		f := s.fields(t)
 		number := func(name string) uint64 { n, _ := f[name].(uint64); return n }
 		raw := func(name string) []byte { b, _ := f[name].([]byte); return b }
@@ -115,6 +115,11 @@ func TestRequestFrames(t *testing.T) {
 			continue // The MAC doesn't depend on the fields alone; see TestHashes.
 		case "acquire":
 			frame = wire.AcquireFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")), string(raw("key")))
+		case "acquire_limited":
+			frame = wire.AcquireLimitedFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")),
+				uint16(number("limit")), string(raw("key")))
+		case "inspect":
+			frame = wire.InspectFrame(number("request_id"), string(raw("key")))
 		case "acquire_set":
 			var keys []string
 			for _, key := range f["keys"].([][]byte) {
@@ -141,7 +146,7 @@ func TestRequestFrames(t *testing.T) {
 // REQ-FRAME-OP REQ-FRAME-LENGTH: each malformed frame is rejected at the expected protocol layer.
 func TestMalformedFrames(t *testing.T) {
 	for _, direction := range []string{"client", "server"} {
-		for _, s := range stanzas(t, "v4-"+direction+"-malformed.vec") {
+		for _, s := range stanzas(t, "v5-"+direction+"-malformed.vec") {
 			_, _, err := Decode(direction, unhex(t, s["wire"]))
 			var refusal *wire.Malformed
 			if !errors.As(err, &refusal) || refusal.Layer != s["layer"] {
@@ -180,7 +185,7 @@ func feed(t testing.TB, pieces ...[]byte) ([]wire.Reply, *wire.ReplyReader) {
 func TestReaderAtEverySplit(t *testing.T) {
 	var batch []byte
 	var ops []byte
-	for _, s := range stanzas(t, "v4-server.vec") {
+	for _, s := range stanzas(t, "v5-server.vec") {
 		frame := unhex(t, s["wire"])
 		batch, ops = append(batch, frame...), append(ops, frame[0])
 		replies, _ := feed(t, frame)
@@ -214,7 +219,8 @@ func compareReply(t *testing.T, s stanza, reply *wire.Reply) {
 			"waited_ms": uint64(reply.Ms), "lease_ms": uint64(reply.Ms),
 			"reason": uint64(reply.Code), "code": uint64(reply.Code), "role": uint64(reply.Code),
 			"keepalive_s": uint64(reply.KeepaliveS), "fingerprint": reply.Fingerprint,
-			"proof": reply.Proof, "leader": reply.Tail, "text": reply.Tail,
+			"proof": reply.Proof, "leader": reply.Tail, "text": reply.Tail, "oldest": reply.Tail,
+			"holders": uint64(reply.Holders), "waiters": uint64(reply.Waiters), "paused_ms": uint64(reply.Ms),
 		}[name]
 		if data, isBytes := value.([]byte); isBytes && len(data) == 0 {
 			value, got = 0, len(got.([]byte))
@@ -228,7 +234,7 @@ func compareReply(t *testing.T, s stanza, reply *wire.Reply) {
 // REQ-FRAME-LENGTH: the reader rejects an invalid header without waiting for the body.
 func TestReaderRefusesHeadersBeforeTheBody(t *testing.T) {
 	refused := 0
-	for _, s := range stanzas(t, "v4-server-malformed.vec") {
+	for _, s := range stanzas(t, "v5-server-malformed.vec") {
 		if s["layer"] != "frame" {
 			continue
 		}
@@ -247,7 +253,7 @@ func TestReaderRefusesHeadersBeforeTheBody(t *testing.T) {
 
 func TestGreetings(t *testing.T) {
 	read := 0
-	for _, s := range stanzas(t, "v4-preambles.vec") {
+	for _, s := range stanzas(t, "v5-preambles.vec") {
 		if s["frame"] != "greeting" {
 			continue
 		}
@@ -283,7 +289,7 @@ func TestGreetings(t *testing.T) {
 // greetings and seeds match the test vectors.
 func TestHashes(t *testing.T) {
 	seen := map[string]int{}
-	for _, s := range stanzas(t, "v4-hashes.vec") {
+	for _, s := range stanzas(t, "v5-hashes.vec") {
 		f := s.fields(t)
 		number := func(name string) uint64 { n, _ := f[name].(uint64); return n }
 		raw := func(name string) []byte { b, _ := f[name].([]byte); return b }

@@ -1,9 +1,15 @@
 package wire
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
+	"unicode"
+	"unicode/utf8"
 )
+
+// SharingVersion is the first protocol version with limits, inspect and labels in UTF-8.
+const SharingVersion = 5
 
 // Malformed is the error returned when bytes or values violate the protocol.
 type Malformed struct {
@@ -21,9 +27,13 @@ func malformed(layer, format string, args ...any) *Malformed {
 	return &Malformed{Layer: layer, Why: fmt.Sprintf(format, args...)}
 }
 
-// IsLabelText reports whether text is printable ASCII with no spaces.
-func IsLabelText(text []byte) bool {
-	return !slices.ContainsFunc(text, func(b byte) bool { return b < 0x21 || b > 0x7E })
+// IsLabelText reports whether text is UTF-8 without control characters or, before SharingVersion,
+// printable ASCII with no spaces.
+func IsLabelText(version byte, text []byte) bool {
+	if version < SharingVersion {
+		return !slices.ContainsFunc(text, func(b byte) bool { return b < 0x21 || b > 0x7E })
+	}
+	return utf8.Valid(text) && !bytes.ContainsFunc(text, unicode.IsControl)
 }
 
 // CheckWelcome rejects an unknown role or an out-of-range keepalive_s.
@@ -38,7 +48,7 @@ func CheckWelcome(role byte, keepaliveS uint16) error {
 }
 
 // CheckDropReason validates the server's reason for dropping a ticket. It rejects any reason that
-// is not defined in protocol version 4.
+// the protocol does not define.
 func CheckDropReason(reason byte) error {
 	if reason < DropLeaseOver || reason > DropOtherClient {
 		return malformed("body", "reason %d is unknown", reason)
@@ -46,7 +56,7 @@ func CheckDropReason(reason byte) error {
 	return nil
 }
 
-// CheckErrorCode rejects any error code that is not defined in protocol version 4.
+// CheckErrorCode rejects any error code that the protocol does not define.
 func CheckErrorCode(code byte) error {
 	if _, known := Errors[code]; !known {
 		return malformed("body", "code %d is unknown", code)

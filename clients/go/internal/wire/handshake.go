@@ -14,13 +14,16 @@ type Greeting struct {
 	Nonce                              []byte
 }
 
-// SpeaksOurVersion reports whether the server supports this client's protocol version.
+// Version returns the protocol version for the hello.
+func (g *Greeting) Version() byte { return min(g.MaxVersion, ProtocolVersion) }
+
+// SpeaksOurVersion reports whether the server supports one of this client's protocol versions.
 func (g *Greeting) SpeaksOurVersion() bool {
-	return g.MinVersion <= ProtocolVersion && ProtocolVersion <= g.MaxVersion
+	return g.Version() >= max(g.MinVersion, ProtocolVersionMin)
 }
 
-// ParseGreeting parses a complete greeting. It validates the mode only if the server supports this
-// client's protocol version.
+// ParseGreeting parses a complete greeting. It validates the mode only if the server supports one
+// of this client's protocol versions.
 func ParseGreeting(data []byte) (*Greeting, error) {
 	if len(data) != GreetingBytes || !LooksLikeGreeting(data) {
 		return nil, malformed("stream", "no greeting from a ticketing server")

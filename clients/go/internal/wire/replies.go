@@ -9,15 +9,19 @@ type Reply struct {
 	ID uint64
 	// Token is the fencing token of the granted or dropped ticket.
 	Token uint64
-	// Ms is the wait time (for a grant) or the lease duration (for an extension), in milliseconds.
+	// Ms is the wait time (for a grant), the lease duration (for an extension) or the rest of a pause
+	// (for holders), in milliseconds.
 	Ms uint32
+	// Holders and Waiters are set only for a holders frame.
+	Holders, Waiters uint32
 	// Code depends on the frame type. It is an error code, the reason why a ticket was dropped, or
 	// the server's role.
 	Code byte
 	// KeepaliveS, Fingerprint and Proof are set only for a welcome frame.
 	KeepaliveS         uint16
 	Fingerprint, Proof []byte
-	// Tail is the leader's address or an error message. It is valid until the next call to Next.
+	// Tail is the leader's address, an error message or the input for ParseHolders. It is valid until
+	// the next call to Next.
 	Tail []byte
 }
 
@@ -104,8 +108,46 @@ func parseReply(frame []byte) Reply {
 		reply.Ms = binary.BigEndian.Uint32(body[16:])
 	case ReplyExtended:
 		reply.ID, reply.Ms = binary.BigEndian.Uint64(body), binary.BigEndian.Uint32(body[8:])
+	case ReplyHolders:
+		reply.ID = binary.BigEndian.Uint64(body)
+		reply.Holders, reply.Waiters = binary.BigEndian.Uint32(body[8:]), binary.BigEndian.Uint32(body[12:])
+		reply.Ms, reply.Tail = binary.BigEndian.Uint32(body[16:]), body[20:]
 	default:
 		reply.ID = binary.BigEndian.Uint64(body)
 	}
 	return reply
+}
+
+// Holder is one entry of a holders frame.
+type Holder struct {
+	Token       uint64
+	Limit       uint16
+	RemainingMs uint32
+	Label       string
+}
+
+// ParseHolders parses the tail of a holders frame. It fails with Malformed if the tail is invalid.
+func ParseHolders(tail []byte) ([]Holder, error) {
+	const fixedBytes = 15 // The last of these is the label's length.
+	var holders []Holder
+	for len(tail) > 0 {
+		if len(tail) < fixedBytes || len(tail) < fixedBytes+int(tail[fixedBytes-1]) {
+			return nil, malformed("body", "a holder is cut off")
+		}
+		label := tail[fixedBytes:][:tail[fixedBytes-1]]
+		h := Holder{
+			Token: binary.BigEndian.Uint64(tail), Limit: binary.BigEndian.Uint16(tail[8:]),
+			RemainingMs: binary.BigEndian.Uint32(tail[10:]), Label: string(label),
+		}
+		switch {
+		case len(holders) == InspectHoldersMax:
+			return nil, malformed("body", "more than %d holders are listed", InspectHoldersMax)
+		case h.Limit == 0:
+			return nil, malformed("body", "a holder has the limit 0")
+		case len(label) > LabelBytesMax || !IsLabelText(ProtocolVersion, label):
+			return nil, malformed("body", "a holder's label is not valid")
+		}
+		holders, tail = append(holders, h), tail[fixedBytes+len(label):]
+	}
+	return holders, nil
 }

@@ -17,6 +17,14 @@ func AcquireFrame(requestID uint64, waitMs, leaseMs uint32, key string) []byte {
 	return append(frame, key...)
 }
 
+// AcquireLimitedFrame encodes a request (M) for a key that may have several holders.
+func AcquireLimitedFrame(requestID uint64, waitMs, leaseMs uint32, limit uint16, key string) []byte {
+	frame := binary.BigEndian.AppendUint64(header(OpAcquireLimited, 18, len(key)), requestID)
+	frame = binary.BigEndian.AppendUint32(frame, waitMs)
+	frame = binary.BigEndian.AppendUint32(frame, leaseMs)
+	return append(binary.BigEndian.AppendUint16(frame, limit), key...)
+}
+
 // AcquireSetFrame encodes an acquire request (S) for a set of keys. The keys must be sorted and
 // distinct.
 func AcquireSetFrame(requestID uint64, waitMs, leaseMs uint32, keys []string) []byte {
@@ -54,6 +62,11 @@ func ExtendFrame(requestID, token uint64, leaseMs uint32, key string) []byte {
 	frame := binary.BigEndian.AppendUint64(header(OpExtend, 20, len(key)), requestID)
 	frame = binary.BigEndian.AppendUint64(frame, token)
 	return append(binary.BigEndian.AppendUint32(frame, leaseMs), key...)
+}
+
+// InspectFrame encodes a request for a key's holders (Q).
+func InspectFrame(requestID uint64, key string) []byte {
+	return append(binary.BigEndian.AppendUint64(header(OpInspect, 8, len(key)), requestID), key...)
 }
 
 // PingFrame encodes a ping (P).

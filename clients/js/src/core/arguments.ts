@@ -1,5 +1,5 @@
 /**
- * Validates keys, durations, references and names before anything is sent.
+ * Validates keys, durations, limits and references before anything is sent.
  *
  * Error messages state the problem, the offending value and the allowed values.
  */
@@ -8,9 +8,9 @@ import { inspect } from "node:util";
 import { InvalidArgumentError } from "../errors.js";
 import type { Key } from "../events.js";
 import {
+  HOLDER_LIMIT_MAX,
+  HOLDER_LIMIT_SHARED,
   KEY_BYTES_MAX,
-  LABEL_BYTES_MAX,
-  LABEL_BYTES_MIN,
   SECRET_BYTES_MAX,
   SET_KEYS_MAX,
   WAIT_MS_FOREVER,
@@ -179,6 +179,34 @@ export function checkFlag(name: string, value: boolean | undefined): boolean | u
   return value;
 }
 
+/** The options that let a key have several holders. */
+export interface Sharing {
+  readonly limit?: number | undefined;
+  readonly shared?: boolean | undefined;
+}
+
+/** Returns the limit as on the wire, or 1 for an exclusive ticket. */
+export function wireLimit({ limit, shared }: Sharing): number {
+  if (checkFlag("shared", shared)) {
+    if (limit === undefined) return HOLDER_LIMIT_SHARED;
+    throw new InvalidArgumentError("both limit and shared are set: use one of them");
+  }
+  if (limit === undefined) return 1;
+  if (!Number.isInteger(limit) || limit < 1 || limit > HOLDER_LIMIT_MAX) {
+    throw new InvalidArgumentError(
+      `limit must be a whole number from 1 to ${HOLDER_LIMIT_MAX} (got ${shown(limit)})`,
+    );
+  }
+  return limit;
+}
+
+/** Throws InvalidArgumentError if the options of a set ask for several holders. */
+export function checkExclusive({ limit, shared }: Sharing): void {
+  if (limit !== undefined || checkFlag("shared", shared)) {
+    throw new InvalidArgumentError("limit and shared apply only to a single key, not to a set");
+  }
+}
+
 /**
  * Builds the reference that handOver returns. It consists of the ticket's token followed by its
  * first key, as sent to the server.
@@ -218,33 +246,6 @@ export function shownKey(key: WireKey): Key {
   } catch {
     return Uint8Array.from(bytes);
   }
-}
-
-/** Builds the client's label from its name (sanitised and truncated), language and version. */
-export function makeLabel(name: string, version: string): Uint8Array {
-  if (typeof name !== "string") {
-    throw new InvalidArgumentError(`name must be a string (got ${shown(name)})`);
-  }
-  const tail = `;javascript/${version}`;
-  const clean = Array.from(name, (char) => (/^[\x21-\x7e]$/.test(char) ? char : "_")).join("");
-  return Buffer.from(clean.slice(0, LABEL_BYTES_MAX - tail.length) + tail, "latin1");
-}
-
-/** Validates a custom client label. Custom labels are intended for tests. */
-export function checkLabel(label: string | Uint8Array): Uint8Array {
-  const bytes = typeof label === "string" ? Buffer.from(label) : label;
-  const fits =
-    bytes instanceof Uint8Array &&
-    bytes.length >= LABEL_BYTES_MIN &&
-    bytes.length <= LABEL_BYTES_MAX &&
-    bytes.every((byte) => byte >= 0x21 && byte <= 0x7e);
-  if (!fits) {
-    throw new InvalidArgumentError(
-      `label is ${shown(label)}: it must be ${LABEL_BYTES_MIN} to ${LABEL_BYTES_MAX}` +
-        " bytes of printable ASCII without spaces",
-    );
-  }
-  return Uint8Array.from(bytes);
 }
 
 /** Validates a secret and returns its bytes. Error messages never include the secret. */

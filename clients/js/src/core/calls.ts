@@ -1,19 +1,28 @@
 /**
- * Starts acquire, adopt and ping calls: validates their arguments, applies defaults, builds their
- * frames and sets their deadlines.
+ * Starts acquire, adopt, inspect and ping calls: validates their arguments, applies defaults, builds
+ * their frames and sets their deadlines.
  */
 
 import {
   CLIENT_LEASE_MS_DEFAULT,
   CLIENT_WAIT_WARNING_MS,
   OP_ACQUIRE,
+  OP_ACQUIRE_LIMITED,
   OP_ACQUIRE_SET,
   OP_EXTEND,
+  OP_INSPECT,
   OP_PING,
   WAIT_MS_FOREVER,
   WAIT_MS_TRY,
 } from "../wire/constants_gen.js";
-import { acquireFrame, acquireSetFrame, extendFrame, pingFrame } from "../wire/frames.js";
+import {
+  acquireFrame,
+  acquireLimitedFrame,
+  acquireSetFrame,
+  extendFrame,
+  inspectFrame,
+  pingFrame,
+} from "../wire/frames.js";
 import * as args from "./arguments.js";
 import type { Deadlines } from "./deadlines.js";
 import type { Waiter } from "./effects.js";
@@ -21,7 +30,7 @@ import { Request, type RequestTable } from "./requests.js";
 import type { CoreSettings } from "./settings.js";
 
 /** The options for a single acquire call. Omitted options use the client's defaults. */
-export interface Terms {
+export interface Terms extends args.Sharing {
   readonly leaseMs?: number | undefined;
   readonly waitTimeoutMs?: args.WaitTimeout | undefined;
   readonly autoExtend?: boolean | undefined;
@@ -48,10 +57,14 @@ export class Calls {
     const { waitTimeoutMs } = terms;
     request.waitMs =
       waitTimeoutMs === undefined ? this.settings.waitMs : args.waitMs(waitTimeoutMs);
+    const limit = args.wireLimit(terms);
     this.checkOpen();
     const { waitMs, leaseMs } = request;
     request.id = this.requests.takeId();
-    if (request.keys.length === 1) {
+    if (limit > 1) {
+      request.op = OP_ACQUIRE_LIMITED;
+      request.frame = acquireLimitedFrame(request.id, waitMs, leaseMs, limit, request.keys[0]);
+    } else if (request.keys.length === 1) {
       request.frame = acquireFrame(request.id, waitMs, leaseMs, request.keys[0]);
     } else {
       request.op = OP_ACQUIRE_SET;
@@ -100,6 +113,17 @@ export class Calls {
     request.token = token;
     request.id = this.requests.takeId();
     request.frame = extendFrame(request.id, token, request.leaseMs, key);
+    this.#setReplyBound(request);
+    this.requests.issue(request, nowMs);
+    return request;
+  }
+
+  /** Asks who holds a key. On success, `waiter` receives an Inspection. */
+  inspect(key: args.WireKey, waiter: Waiter, nowMs: number): Request {
+    this.checkOpen();
+    const request = new Request(OP_INSPECT, waiter, nowMs);
+    request.id = this.requests.takeId();
+    request.frame = inspectFrame(request.id, key);
     this.#setReplyBound(request);
     this.requests.issue(request, nowMs);
     return request;

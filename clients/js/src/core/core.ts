@@ -173,7 +173,9 @@ export class ClientCore {
 
   /** Acquires one or more keys. On success, `waiter` receives a HeldTicket. */
   acquire(keys: readonly args.NamedKey[], terms: Terms, waiter: Waiter, nowMs: number): Request {
-    return this.#calls.acquire(keys, terms, waiter, nowMs);
+    const request = this.#calls.acquire(keys, terms, waiter, nowMs);
+    this.#ending.refuseIfTooNew(request, nowMs);
+    return request;
   }
 
   /**
@@ -184,12 +186,19 @@ export class ClientCore {
     return this.#calls.adopt(reference, terms, waiter, nowMs);
   }
 
+  /** Asks who holds a key. On success, `waiter` receives an Inspection. */
+  inspect(key: args.WireKey, waiter: Waiter, nowMs: number): Request {
+    const request = this.#calls.inspect(key, waiter, nowMs);
+    this.#ending.refuseIfTooNew(request, nowMs);
+    return request;
+  }
+
   /** Checks that the server responds. */
   ping(waiter: Waiter, nowMs: number): Request {
     return this.#calls.ping(waiter, nowMs);
   }
 
-  /** Abandons an acquire, adopt, ping or extend request whose call was cancelled. */
+  /** Abandons an acquire, adopt, inspect, ping or extend request whose call was cancelled. */
   abandon(request: Request, nowMs: number): void {
     this.#ending.abandon(request, nowMs);
   }
@@ -241,6 +250,9 @@ export class ClientCore {
     this.#effects.notify({ kind: "connected", address });
     this.#opening.settle();
     this.#requests.queueAgain(nowMs);
+    for (const request of [...this.#requests.unanswered.values()]) {
+      this.#ending.refuseIfTooNew(request, nowMs);
+    }
     this.#tickets.extending.queueAfterReconnect(nowMs);
   }
 

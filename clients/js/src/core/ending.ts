@@ -3,6 +3,7 @@
 import {
   type AuthError,
   ClosedError,
+  InvalidArgumentError,
   type LostReason,
   ReplyTimeoutError,
   type TicketingError,
@@ -12,12 +13,15 @@ import {
   CLIENT_AUTH_RETRY_MS,
   CLIENT_CLOSE_TIMEOUT_MS,
   CLIENT_WAIT_OVERRUN_MS,
+  OP_ACQUIRE_LIMITED,
   OP_CANCEL,
   OP_EXTEND,
+  OP_INSPECT,
   OP_RELEASE,
   WAIT_MS_TRY,
 } from "../wire/constants_gen.js";
 import { cancelFrame } from "../wire/frames.js";
+import { SHARING_VERSION } from "../wire/holders.js";
 import { type Deadlines, NEVER } from "./deadlines.js";
 import type { Effects, Waiter } from "./effects.js";
 import type { Link } from "./link.js";
@@ -49,7 +53,7 @@ export class Ending {
   // Aborting a single request.
 
   /**
-   * Abandons an acquire, extend, adopt or ping request after the caller cancels it.
+   * Abandons an acquire, extend, adopt, inspect or ping request after the caller cancels it.
    *
    * Any queue entry or ticket that the request created on the server is removed. This method does
    * not resolve or reject the request's `waiter`.
@@ -88,6 +92,17 @@ export class Ending {
     }
   }
 
+  /** Fails a queued request that the connected server would not understand, so it is not sent. */
+  refuseIfTooNew(request: Request, nowMs: number): void {
+    if (request.op !== OP_ACQUIRE_LIMITED && request.op !== OP_INSPECT) return;
+    const { ready, version } = this.link;
+    if (!ready || version >= SHARING_VERSION || request.settled) return;
+    const text =
+      "the server is too old for limit, shared and inspect: it speaks protocol" +
+      ` version ${version}, and this call needs version ${SHARING_VERSION}`;
+    this.giveUp(request, new InvalidArgumentError(text), nowMs);
+  }
+
   #sendCancel(acquire: Request, nowMs: number): void {
     const request = new Request(OP_CANCEL, undefined, nowMs);
     request.id = this.requests.takeId();
@@ -104,7 +119,7 @@ export class Ending {
   requestDue(request: Request, nowMs: number): void {
     if (nowMs >= request.warnMs) {
       const waitedS = ((nowMs - request.calledMs) / 1000).toFixed(0);
-      const isOwn = this.tickets.heldSince(request.keys, request.calledMs);
+      const isOwn = this.tickets.heldSince(request.keys, request.calledMs, nowMs);
       const own = isOwn ? ", which this client holds itself (locks are not reentrant)" : "";
       this.effects.log("warn", `still waiting for ${nameOf(request)} after ${waitedS} s${own}`);
       request.warnMs = NEVER;

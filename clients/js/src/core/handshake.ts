@@ -8,10 +8,12 @@ import {
   KEEPALIVE_S_MAX,
   KEEPALIVE_S_MIN,
   PROTOCOL_VERSION,
+  PROTOCOL_VERSION_MIN,
   ROLE_UNKNOWN,
 } from "../wire/constants_gen.js";
 import { Malformed, type Reply } from "../wire/frames.js";
 import * as handshake from "../wire/handshake.js";
+import { SHARING_VERSION } from "../wire/holders.js";
 import { latin1, sanitised } from "./arguments.js";
 import type { CoreSettings } from "./settings.js";
 import { type Endpoint, parseAddress } from "./urls.js";
@@ -20,6 +22,8 @@ const NO_BYTES = Buffer.alloc(0);
 
 /** Performs the client side of the handshake for each new connection. */
 export class Handshake {
+  /** The protocol version of the latest hello. */
+  version = 0;
   #hellos = 0;
   #greeting: Buffer = NO_BYTES;
   #nonce: Buffer = NO_BYTES;
@@ -36,7 +40,7 @@ export class Handshake {
    * bytes received after the greeting.
    *
    * Throws Malformed if the greeting is invalid, or ProtocolError if the server does not support
-   * this client's protocol version.
+   * any of this client's protocol versions.
    */
   greeted(data: Buffer): { hello: Buffer; rest: Buffer } | undefined {
     const missing = GREETING_BYTES - this.#greeting.length;
@@ -51,20 +55,22 @@ export class Handshake {
     if (!handshake.speaksOurVersion(greeting)) {
       const text =
         `no common version: the server speaks ${greeting.minVersion} to` +
-        ` ${greeting.maxVersion}, this client ${PROTOCOL_VERSION}`;
+        ` ${greeting.maxVersion}, this client ${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION}`;
       throw new ProtocolError(text);
     }
     this.#hellos += 1;
-    const { seed, secret, clientId, label } = this.settings;
+    this.version = handshake.helloVersion(greeting);
+    const { seed, secret, clientId, labels } = this.settings;
     this.#nonce = handshake.clientNonce(seed, this.#hellos);
     return {
       hello: handshake.helloFrame(
         secret,
         this.#greeting,
+        this.version,
         clientId,
         this.#hellos,
         this.#nonce,
-        label,
+        this.version < SHARING_VERSION ? labels.ascii : labels.text,
       ),
       rest: data.subarray(missing),
     };

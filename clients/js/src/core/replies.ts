@@ -11,6 +11,7 @@ import {
   type TicketingError,
   WaitTimeoutError,
 } from "../errors.js";
+import type { Inspection } from "../inspection.js";
 import {
   DROP_LEASE_OVER,
   DROP_OPERATOR,
@@ -19,10 +20,12 @@ import {
   ERROR_FORBIDDEN,
   ERROR_LEASE_TOO_LONG,
   ERROR_NOT_SERVING,
+  ERROR_UPGRADE_PENDING,
   ERRORS,
   OP_CANCEL,
   OP_EXTEND,
   OP_HELLO,
+  OP_INSPECT,
   OP_PING,
   OP_RELEASE,
   REPLY_CANCELLED,
@@ -30,6 +33,7 @@ import {
   REPLY_ERROR,
   REPLY_EXTENDED,
   REPLY_GRANTED,
+  REPLY_HOLDERS,
   REPLY_NOT_HELD,
   REPLY_OVERLOADED,
   REPLY_PING,
@@ -39,6 +43,7 @@ import {
 } from "../wire/constants_gen.js";
 import type { Reply } from "../wire/frames.js";
 import { Malformed } from "../wire/frames.js";
+import { parseHolders } from "../wire/holders.js";
 import { sanitised } from "./arguments.js";
 import type { Effects } from "./effects.js";
 import { isAcquire, type RequestTable } from "./requests.js";
@@ -55,6 +60,7 @@ const isExtend = (op: number) => op === OP_EXTEND;
 const isReleaseOrExtend = (op: number) => op === OP_RELEASE || op === OP_EXTEND;
 const isCancel = (op: number) => op === OP_CANCEL;
 const isPing = (op: number) => op === OP_PING;
+const isInspect = (op: number) => op === OP_INSPECT;
 const isAny = (op: number) => op !== OP_HELLO;
 
 /** Matches replies to requests. Throws Malformed for an unexpected reply. */
@@ -94,6 +100,9 @@ export class ReplyReading {
         return false;
       case REPLY_PING:
         this.requests.settle(this.requests.answered(reply.requestId, isPing), undefined);
+        return false;
+      case REPLY_HOLDERS:
+        this.#holders(reply);
         return false;
       case REPLY_ERROR:
         return this.#error(reply, nowMs);
@@ -172,6 +181,16 @@ export class ReplyReading {
     this.tickets.dropped(reply.token, reason);
   }
 
+  #holders(reply: Reply): void {
+    const inspection: Inspection = {
+      holders: parseHolders(reply.tail),
+      holderCount: reply.holders,
+      waiterCount: reply.waiters,
+      pausedForMs: reply.value,
+    };
+    this.requests.settle(this.requests.answered(reply.requestId, isInspect), inspection);
+  }
+
   #error(reply: Reply, nowMs: number): boolean {
     const { requestId, value: code } = reply;
     if (code === ERROR_NOT_SERVING) {
@@ -201,6 +220,7 @@ function errorAboutRequest(code: number, said: string): TicketingError | undefin
     case ERROR_BAD_FRAME:
       return new ProtocolError(said);
     case ERROR_LEASE_TOO_LONG:
+    case ERROR_UPGRADE_PENDING:
       return new InvalidArgumentError(said);
     case ERROR_FORBIDDEN:
       return new AuthError(said);

@@ -5,6 +5,7 @@ import type { Key } from "../events.js";
 import {
   CLIENT_AUTH_RETRY_FOR_MS_MIN,
   OP_ACQUIRE,
+  OP_ACQUIRE_LIMITED,
   OP_ACQUIRE_SET,
   OP_CANCEL,
   OP_RELEASE,
@@ -18,7 +19,7 @@ import type { HeldTicket } from "./tickets.js";
 
 /** Whether an opcode is an acquire request, for either a single key or a set of keys. */
 export function isAcquire(op: number): boolean {
-  return op === OP_ACQUIRE || op === OP_ACQUIRE_SET;
+  return op === OP_ACQUIRE || op === OP_ACQUIRE_SET || op === OP_ACQUIRE_LIMITED;
 }
 
 /**

@@ -1,5 +1,6 @@
 /** The settings for constructing a core. All values have already been validated. */
 
+import type { Labels } from "./labels.js";
 import type { Endpoint } from "./urls.js";
 
 /** The core's settings. Durations are in whole milliseconds. */
@@ -7,7 +8,7 @@ export interface CoreSettings {
   readonly endpoints: readonly Endpoint[];
   readonly clientId: bigint;
   readonly seed: Uint8Array;
-  readonly label: Uint8Array;
+  readonly labels: Labels;
   readonly secret: Uint8Array;
   readonly fingerprint: Uint8Array | undefined;
   readonly keyPrefix: string;

@@ -99,8 +99,9 @@ export function nameOf(subject: HeldTicket | Request): string {
 export class TicketDesk {
   /** Held tickets, including those whose leases are still being confirmed with the server. */
   readonly held = new Map<bigint, HeldTicket>();
-  /** Maps each held key to its ticket's token. */
-  readonly heldKeys = new Map<WireKey, bigint>();
+  /** For each key, the tokens that held it at `#byKeyMs`, longest holder last. */
+  #byKey = new Map<WireKey, bigint[]>();
+  #byKeyMs = Number.NEGATIVE_INFINITY;
   readonly extending: Extending;
   /**
    * Tickets that have expired according to the client's clock. They are tracked because the server
@@ -120,10 +121,32 @@ export class TicketDesk {
     this.extending = new Extending(settings, requests, this, deadlines, effects);
   }
 
-  /** Whether one ticket has held one of the keys all the time since `sinceMs`. */
-  heldSince(keys: readonly WireKey[], sinceMs: number): boolean {
-    const tickets = keys.map((key) => this.held.get(this.heldKeys.get(key) ?? 0n));
-    return tickets.some((ticket) => ticket !== undefined && ticket.grantedMs <= sinceMs);
+  /**
+   * Whether one ticket has held one of the keys all the time since `sinceMs`. Any later index can
+   * answer that, so grants and releases don't pay for keeping one up to date.
+   */
+  heldSince(keys: readonly WireKey[], sinceMs: number, nowMs: number): boolean {
+    if (this.#byKeyMs <= sinceMs) this.#indexByKey(nowMs);
+    return keys.some((key) => {
+      for (const tokens = this.#byKey.get(key) ?? []; tokens.length > 0; tokens.pop()) {
+        const ticket = this.held.get(tokens[tokens.length - 1]);
+        if (ticket !== undefined) return ticket.grantedMs <= sinceMs;
+      }
+      return false;
+    });
+  }
+
+  #indexByKey(nowMs: number): void {
+    this.#byKey = new Map();
+    this.#byKeyMs = nowMs;
+    const newestFirst = [...this.held.values()].sort((a, b) => b.grantedMs - a.grantedMs);
+    for (const { keys, token } of newestFirst) {
+      for (const key of keys) {
+        const tokens = this.#byKey.get(key);
+        if (tokens === undefined) this.#byKey.set(key, [token]);
+        else tokens.push(token);
+      }
+    }
   }
 
   // Creating tickets.
@@ -150,7 +173,6 @@ export class TicketDesk {
     const ticket = new HeldTicket(token, request, nowMs);
     request.ticket = ticket;
     this.held.set(token, ticket);
-    for (const key of ticket.keys) this.heldKeys.set(key, token);
     return ticket;
   }
 
@@ -240,9 +262,6 @@ export class TicketDesk {
     ticket.state = state;
     ticket.keptFor = undefined;
     this.held.delete(ticket.token);
-    for (const key of ticket.keys) {
-      if (this.heldKeys.get(key) === ticket.token) this.heldKeys.delete(key);
-    }
     ticket.extendMs = NEVER;
     if (ticket.dueMs !== NEVER) this.deadlines.set(ticket, NEVER);
     if (ticket.listeners.length > 0) this.effects.push({ kind: "ticket_ended", ticket });

@@ -6,9 +6,11 @@
 import {
   HEADER_BYTES,
   OP_ACQUIRE,
+  OP_ACQUIRE_LIMITED,
   OP_ACQUIRE_SET,
   OP_CANCEL,
   OP_EXTEND,
+  OP_INSPECT,
   OP_PING,
   OP_RELEASE,
   REPLY_CANCELLED,
@@ -16,6 +18,7 @@ import {
   REPLY_ERROR,
   REPLY_EXTENDED,
   REPLY_GRANTED,
+  REPLY_HOLDERS,
   REPLY_LEADER,
   REPLY_NOT_HELD,
   REPLY_OVERLOADED,
@@ -80,6 +83,21 @@ export function acquireFrame(
   return finishWithKey(AFTER_WORD, key);
 }
 
+/** Encodes a request (`M`) for a key that may have several holders. */
+export function acquireLimitedFrame(
+  requestId: number,
+  waitMs: number,
+  leaseMs: number,
+  limit: number,
+  key: WireKey,
+): Buffer {
+  begin(OP_ACQUIRE_LIMITED, requestId);
+  view.setUint32(WORD_AT, waitMs);
+  view.setUint32(WORD_AT + 4, leaseMs);
+  view.setUint16(AFTER_WORD, limit);
+  return finishWithKey(AFTER_WORD + 2, key);
+}
+
 /** Encodes an acquire request (`S`) for several keys, which must be sorted and distinct. */
 export function acquireSetFrame(
   requestId: number,
@@ -126,6 +144,12 @@ export function cancelFrame(requestId: number, acquireId: number, key: WireKey):
   return finishWithKey(AFTER_WORD, key);
 }
 
+/** Encodes a request for a key's holders (`Q`). */
+export function inspectFrame(requestId: number, key: WireKey): Buffer {
+  begin(OP_INSPECT, requestId);
+  return finishWithKey(WORD_AT, key);
+}
+
 /** Encodes a ping (`P`), which checks that the server responds. */
 export function pingFrame(echo: number): Buffer {
   begin(OP_PING, echo);
@@ -144,14 +168,16 @@ export class Reply {
   requestId = 0;
   token = 0n;
   /**
-   * The value of the `waited_ms`, `lease_ms`, `reason`, `code` or `role` field, depending on the
-   * frame type.
+   * The value of the `waited_ms`, `lease_ms`, `paused_ms`, `reason`, `code` or `role` field,
+   * depending on the frame type.
    */
   value = 0;
+  holders = 0;
+  waiters = 0;
   keepaliveS = 0;
   fingerprint: Buffer = NO_BYTES;
   proof: Buffer = NO_BYTES;
-  /** The leader's address or an error message, depending on the frame type. */
+  /** The leader's address, an error message or the oldest holders, depending on the frame type. */
   tail: Buffer = NO_BYTES;
 
   constructor(readonly op: number) {}
@@ -234,6 +260,13 @@ function readBody(whole: Buffer, bytes: DataView, start: number, end: number): R
       reply.requestId = readId(bytes, at);
       reply.value = whole[at + 8];
       reply.tail = Buffer.from(whole.subarray(at + 9, end));
+      break;
+    case REPLY_HOLDERS:
+      reply.requestId = readId(bytes, at);
+      reply.holders = bytes.getUint32(at + 8);
+      reply.waiters = bytes.getUint32(at + 12);
+      reply.value = bytes.getUint32(at + 16);
+      reply.tail = Buffer.from(whole.subarray(at + 20, end));
       break;
     case REPLY_LEADER:
       reply.tail = Buffer.from(whole.subarray(at, end));

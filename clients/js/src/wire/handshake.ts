@@ -13,6 +13,7 @@ import {
   NONCE_CONTEXT,
   OP_HELLO,
   PROTOCOL_VERSION,
+  PROTOCOL_VERSION_MIN,
 } from "./constants_gen.js";
 import { Malformed } from "./frames.js";
 
@@ -25,14 +26,19 @@ export interface Greeting {
   readonly slot: number;
 }
 
-/** Whether the server supports this client's protocol version. */
+/** Returns the protocol version for the hello. */
+export function helloVersion(greeting: Greeting): number {
+  return Math.min(greeting.maxVersion, PROTOCOL_VERSION);
+}
+
+/** Whether the server supports one of this client's protocol versions. */
 export function speaksOurVersion(greeting: Greeting): boolean {
-  return greeting.minVersion <= PROTOCOL_VERSION && PROTOCOL_VERSION <= greeting.maxVersion;
+  return helloVersion(greeting) >= Math.max(greeting.minVersion, PROTOCOL_VERSION_MIN);
 }
 
 /**
  * Parses a complete greeting, throwing Malformed if it is invalid. The mode field is checked only
- * if the server supports our protocol version.
+ * if the server supports one of our protocol versions.
  */
 export function parseGreeting(raw: Uint8Array): Greeting {
   if (raw.length !== GREETING_BYTES || !looksLikeGreeting(raw)) {
@@ -118,13 +124,14 @@ export function sameProof(one: Uint8Array, other: Uint8Array): boolean {
 export function helloFrame(
   secret: Uint8Array,
   greeting: Uint8Array,
+  version: number,
   clientId: bigint,
   connection: number,
   nonce: Uint8Array,
   label: Uint8Array,
 ): Buffer {
-  const who = identity(PROTOCOL_VERSION, clientId, connection, nonce);
-  const mac = clientMac(secret, greeting, PROTOCOL_VERSION, clientId, connection, nonce, label);
+  const who = identity(version, clientId, connection, nonce);
+  const mac = clientMac(secret, greeting, version, clientId, connection, nonce, label);
   const body = Buffer.concat([who, mac, label]);
   const header = Buffer.alloc(HEADER_BYTES);
   header.writeUInt8(OP_HELLO, 0);
