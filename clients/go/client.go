@@ -3,6 +3,7 @@ package ticketing
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
@@ -195,12 +196,16 @@ func (c *Client) Ping(ctx context.Context) error {
 	return err
 }
 
+// spareCalls holds calls for reuse. Put one back only after receiving its result, because an
+// abandoned call may still get one.
+var spareCalls = sync.Pool{New: func() any { return newCall() }}
+
 // wait starts a call and waits for its result. If the context is done first, the call is abandoned.
 func (d *driver) wait(ctx context.Context, start func(*core, *call, int64) (*request, error)) (outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return outcome{}, err
 	}
-	waiting := newCall()
+	waiting := spareCalls.Get().(*call)
 	var r *request
 	var err error
 	d.do(func(c *core, nowNs int64) { r, err = start(c, waiting, nowNs) })
@@ -209,6 +214,7 @@ func (d *driver) wait(ctx context.Context, start func(*core, *call, int64) (*req
 	}
 	select {
 	case result := <-waiting.done:
+		spareCalls.Put(waiting)
 		return result, result.err
 	case <-ctx.Done():
 		d.do(func(c *core, nowNs int64) { c.abandon(r, nowNs) })

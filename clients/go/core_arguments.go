@@ -30,6 +30,11 @@ func wireKey(key, prefix string) (string, error) {
 // wireSet deduplicates a set's keys and sorts them bytewise. It returns two lists: sent holds the
 // keys with the client's prefix, and shown holds them without it.
 func wireSet(keys []string, prefix string) (sent, shown []string, err error) {
+	if len(keys) == 1 { // The usual case needs only one allocation.
+		key, err := wireKey(keys[0], prefix)
+		both := []string{key, keys[0]}
+		return both[:1:1], both[1:], err
+	}
 	shown = slices.Clone(keys)
 	slices.Sort(shown)
 	shown = slices.Compact(shown)

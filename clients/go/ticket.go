@@ -20,18 +20,19 @@ import (
 // server was reachable), or if an operator or another client releases it. A paused process can't
 // detect the loss in time; use the fencing token to guard against this.
 type Ticket struct {
-	driver *driver
-	held   *heldTicket
+	driver  *driver
+	held    *heldTicket
+	cleanup runtime.Cleanup
 }
 
 func newTicket(d *driver, held *heldTicket) *Ticket {
 	t := &Ticket{driver: d, held: held}
-	runtime.AddCleanup(t, d.outOfReach, held)
+	t.cleanup = runtime.AddCleanup(t, d.outOfReach, held)
 	return t
 }
 
-// outOfReach is called whenever a Ticket is garbage-collected, usually after it has been released.
-// It must not block the runtime's cleanup goroutine.
+// outOfReach is called when a Ticket is garbage-collected without a call to Release. It must
+// not block the runtime's cleanup goroutine.
 func (d *driver) outOfReach(t *heldTicket) {
 	d.mu.Lock()
 	isHeld := t.state == held
@@ -155,10 +156,12 @@ func (t *Ticket) listen(ended func(err error)) (stop func()) {
 // nil and the request stays queued. The context limits only how long the call waits: the release
 // goes ahead even if the context is already done.
 func (t *Ticket) Release(ctx context.Context) error {
-	released := newCall()
+	released := spareCalls.Get().(*call)
 	t.driver.do(func(c *core, nowNs int64) { c.tickets.releaseTicket(t.held, released, nowNs) })
+	t.cleanup.Stop() // It would keep the ticket's records alive for another collection.
 	select {
 	case result := <-released.done:
+		spareCalls.Put(released)
 		return result.err
 	case <-ctx.Done():
 		return cmp.Or(t.Err(), ctx.Err())
