@@ -20,6 +20,7 @@ use crate::client;
 use crate::core::effects::lock;
 use crate::driver::Driver;
 use crate::errors::{Error, Kind, Result};
+use crate::holders::Inspection;
 use crate::options::Builder;
 use crate::ticket::{self, after_body};
 use crate::wire::constants_gen::CLIENT_CLOSE_TIMEOUT_MS;
@@ -158,6 +159,11 @@ impl Client {
         Adopt { adopt: self.client.adopt(reference) }
     }
 
+    /// See [`crate::Client::inspect`].
+    pub fn inspect(&self, key: impl Into<Vec<u8>>) -> Result<Inspection> {
+        wait(self.client.inspect(key))
+    }
+
     /// See [`crate::Client::ping`].
     pub fn ping(&self) -> Result<()> {
         wait(self.client.ping())
@@ -232,6 +238,16 @@ impl Acquire {
         Self { acquire: self.acquire.auto_extend(extend) }
     }
 
+    /// See [`crate::Acquire::limit`].
+    pub fn limit(self, limit: usize) -> Self {
+        Self { acquire: self.acquire.limit(limit) }
+    }
+
+    /// See [`crate::Acquire::shared`].
+    pub fn shared(self, shared: bool) -> Self {
+        Self { acquire: self.acquire.shared(shared) }
+    }
+
     /// Requests the key and blocks until it is granted.
     pub fn wait(self) -> Result<Ticket> {
         wait(self.acquire.into_future()).map(|ticket| Ticket { ticket })
@@ -268,6 +284,16 @@ impl TryAcquire {
     /// See [`crate::Acquire::auto_extend`].
     pub fn auto_extend(self, extend: bool) -> Self {
         Self { acquire: self.acquire.auto_extend(extend) }
+    }
+
+    /// See [`crate::Acquire::limit`].
+    pub fn limit(self, limit: usize) -> Self {
+        Self { acquire: self.acquire.limit(limit) }
+    }
+
+    /// See [`crate::Acquire::shared`].
+    pub fn shared(self, shared: bool) -> Self {
+        Self { acquire: self.acquire.shared(shared) }
     }
 
     /// Tries to acquire the key. Returns `None` if it is already held.

@@ -1,10 +1,11 @@
 //! The async client, built on tokio.
 
 use crate::call::{nothing, Calling, Keeper};
-use crate::core::arguments::{positive_ms, whole_ms, AcquireOptions};
+use crate::core::arguments::{positive_ms, whole_ms, AcquireOptions, Sharing};
 use crate::core::effects::Value;
 use crate::core::Command;
 use crate::errors::{Error, Result};
+use crate::holders::Inspection;
 use crate::options::{forever, held_is_none, Builder};
 use crate::ticket::{scope, Ticket, TicketRef};
 use crate::wire::constants_gen::WAIT_MS_TRY;
@@ -69,9 +70,11 @@ impl Client {
     /// Atomically acquires up to 16 distinct keys, with one ticket for all of them. In other
     /// respects, this method behaves like [`acquire`](Self::acquire). Requests for overlapping sets
     /// never deadlock. The request joins the queue for each of its keys, and later requests can't
-    /// overtake it, even for a key that is currently free.
+    /// overtake it, even for a key that is currently free. A set is always exclusive.
     pub fn acquire_set<K: Into<Vec<u8>>>(&self, keys: impl IntoIterator<Item = K>) -> Acquire {
-        Acquire::new(&self.keeper, keys.into_iter().map(Into::into).collect())
+        let mut acquire = Acquire::new(&self.keeper, keys.into_iter().map(Into::into).collect());
+        acquire.sharing.is_set = true;
+        acquire
     }
 
     /// Acquires a key if it is free, and resolves to `None` if it is held. Fails with `Connection`
@@ -126,6 +129,18 @@ impl Client {
         }
     }
 
+    /// Returns who holds a key, and how many wait for it. The answer is only a hint, because it may
+    /// be out of date when it arrives.
+    ///
+    /// Can fail with `Connection` (if no reply arrives in time), `InvalidArgument` (also if the
+    /// server is too old), `Auth` or `Closed`.
+    pub async fn inspect(&self, key: impl Into<Vec<u8>>) -> Result<Inspection> {
+        match Calling::new(self.keeper.clone(), Ok(Command::Inspect { key: key.into() })).await? {
+            Value::Inspection(inspection) => Ok(*inspection),
+            Value::Nothing | Value::Ticket(_) => unreachable!("an inspect gives an inspection"),
+        }
+    }
+
     /// Checks that the server responds. Can fail with `Connection` (if no reply arrives in time),
     /// `Auth` or `Closed`.
     pub async fn ping(&self) -> Result<()> {
@@ -151,13 +166,20 @@ impl Client {
 pub struct Acquire {
     keeper: Arc<Keeper>,
     keys: Vec<Vec<u8>>,
+    sharing: Sharing,
     options: AcquireOptions,
     error: Option<Error>,
 }
 
 impl Acquire {
     pub(crate) fn new(keeper: &Arc<Keeper>, keys: Vec<Vec<u8>>) -> Self {
-        Self { keeper: keeper.clone(), keys, options: AcquireOptions::default(), error: None }
+        Self {
+            keeper: keeper.clone(),
+            keys,
+            sharing: Sharing::default(),
+            options: AcquireOptions::default(),
+            error: None,
+        }
     }
 
     /// Sets how long the ticket lasts unless it is extended. The lease must be greater than 0 and
@@ -189,6 +211,26 @@ impl Acquire {
         self
     }
 
+    /// Makes the key a semaphore: the ticket tolerates this many holders, including itself. The
+    /// limit must be 1 to 65,534, and the default of 1 is an exclusive lock. Requests are granted in
+    /// order of arrival. If the holders' limits differ, the smallest applies.
+    ///
+    /// The call fails with `InvalidArgument` if the limit is out of range, if it is given for a set
+    /// or with [`shared`](Self::shared), or if the server is too old.
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.sharing.limit = Some(limit);
+        self
+    }
+
+    /// Sets whether the ticket is a reader, which tolerates any number of other holders. A plain
+    /// acquire is the writer, and readers never overtake a writer that waits.
+    ///
+    /// A reader fails with `InvalidArgument` for a set, or if the server is too old.
+    pub fn shared(mut self, shared: bool) -> Self {
+        self.sharing.shared = shared;
+        self
+    }
+
     /// Acquires the ticket, runs `body` while holding it, then releases it.
     ///
     /// If the ticket is lost, `body` is cancelled at its current await point and the call fails
@@ -206,7 +248,11 @@ impl Acquire {
     fn into_calling(self) -> Calling {
         let command = match self.error {
             Some(error) => Err(error),
-            None => Ok(Command::Acquire { keys: self.keys, options: self.options }),
+            None => self.sharing.wire_limit().map(|limit| Command::Acquire {
+                keys: self.keys,
+                limit,
+                options: self.options,
+            }),
         };
         Calling::new(self.keeper, command)
     }
@@ -241,7 +287,7 @@ impl Future for Acquiring {
         let outcome = ready!(Pin::new(&mut self.0).poll(cx));
         Poll::Ready(outcome.map(|value| match value {
             Value::Ticket(grant) => Ticket::new(self.0.keeper().clone(), grant),
-            Value::Nothing => unreachable!("an acquire gives a ticket"),
+            Value::Nothing | Value::Inspection(_) => unreachable!("an acquire gives a ticket"),
         }))
     }
 }
@@ -262,6 +308,18 @@ impl TryAcquire {
     /// See [`Acquire::auto_extend`].
     pub fn auto_extend(mut self, extend: bool) -> Self {
         self.acquire = self.acquire.auto_extend(extend);
+        self
+    }
+
+    /// See [`Acquire::limit`].
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.acquire = self.acquire.limit(limit);
+        self
+    }
+
+    /// See [`Acquire::shared`].
+    pub fn shared(mut self, shared: bool) -> Self {
+        self.acquire = self.acquire.shared(shared);
         self
     }
 }

@@ -3,9 +3,8 @@
 use crate::blocking;
 use crate::call::{nothing, Calling, Keeper};
 use crate::client::Client;
-use crate::core::arguments::{
-    check_label, check_prefix, check_secret, make_label, positive_ms, whole_ms, AcquireOptions,
-};
+use crate::core::arguments::{check_prefix, check_secret, positive_ms, whole_ms, AcquireOptions};
+use crate::core::labels::{decode_name, Labels};
 use crate::core::urls::Target;
 use crate::core::{Command, Core, Settings};
 use crate::driver::Driver;
@@ -113,8 +112,8 @@ impl Builder {
         self
     }
 
-    /// Sets the name that identifies this client in the server's logs. Default: TICKETING_NAME, or
-    /// host:pid.
+    /// Sets the name that identifies this client in the server's logs and in [`Client::inspect`].
+    /// Default: TICKETING_NAME, or host:pid.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
@@ -160,8 +159,8 @@ impl Builder {
         self
     }
 
-    /// Sets how long a `try_acquire`, `extend`, `release`, `adopt` or `ping` call waits for a
-    /// reply. Default: 10 seconds.
+    /// Sets how long a `try_acquire`, `extend`, `release`, `adopt`, `inspect` or `ping` call waits
+    /// for a reply. Default: 10 seconds.
     pub fn reply_timeout(mut self, timeout: Duration) -> Self {
         self.reply_timeout = timeout;
         self
@@ -208,8 +207,8 @@ impl Builder {
     }
 
     /// Overrides the label that identifies the client to the server. This is intended for tests
-    /// that need reproducible output. The label must be 1 to 64 bytes of printable ASCII with no
-    /// spaces. Default: the client name, followed by `;rust/` and the version.
+    /// that need reproducible output. The label must have 1 to 64 bytes, and no control
+    /// characters. Default: the client name, followed by `;rust/` and the version.
     pub fn label(mut self, label: impl Into<String>) -> Self {
         self.label = Some(label.into());
         self
@@ -265,7 +264,7 @@ impl Builder {
         let secret = self.secret.map_or_else(secret_from_environment, Ok)?;
         check_secret(&secret)?;
         let fingerprint = self.fingerprint.map(|bytes| fingerprint_of(&bytes)).transpose()?;
-        let label = label_of(self.label, self.name)?;
+        let labels = labels_of(self.label, self.name)?;
         let (mut id, mut seed) = ([0; 8], [0; 16]);
         getrandom::fill(&mut id)
             .and_then(|()| getrandom::fill(&mut seed))
@@ -281,7 +280,7 @@ impl Builder {
             endpoints: target.endpoints,
             client_id: self.client_id.unwrap_or(u64::from_be_bytes(id)),
             seed: self.seed.unwrap_or(seed),
-            label,
+            labels,
             secret,
             fingerprint,
             key_prefix: self.key_prefix,
@@ -325,13 +324,13 @@ pub(crate) fn read_file(what: &str, path: &Path) -> Result<Vec<u8>> {
     }
 }
 
-fn label_of(label: Option<String>, name: Option<String>) -> Result<Vec<u8>> {
+fn labels_of(label: Option<String>, name: Option<String>) -> Result<Labels> {
     if let Some(label) = label {
-        check_label(&label)?;
-        return Ok(label.into_bytes());
+        return Labels::explicit(label);
     }
-    let name = name.or_else(|| variable("TICKETING_NAME")).filter(|name| !name.is_empty());
-    Ok(make_label(&name.unwrap_or_else(|| format!("{}:{}", host_name(), std::process::id()))))
+    let from_environment = || Some(decode_name(std::env::var_os("TICKETING_NAME")?.as_encoded_bytes()).trim().into());
+    let name = name.or_else(from_environment).filter(|name| !name.is_empty());
+    Ok(Labels::from_name(&name.unwrap_or_else(|| format!("{}:{}", host_name(), std::process::id()))))
 }
 
 /// Reads the host name from `/proc` or the environment. Returns "unknown" if neither provides it.

@@ -5,13 +5,18 @@ use crate::call::Keeper;
 use crate::client::Client;
 use crate::core::arguments::{quoted, AcquireOptions};
 use crate::core::effects::Value;
-use crate::core::requests::RequestKey;
+use crate::core::labels::Labels;
+use crate::core::requests::{Request, RequestKey, NS_PER_MS};
 use crate::core::{Core, Settings};
 use crate::driver::Driver;
 use crate::errors::{Error, Kind, LostReason};
+use crate::holders::{Holder, Inspection};
 use crate::ticket::Ticket;
 use crate::transport::Transport;
-use crate::wire::constants_gen::{OP_ACQUIRE, OP_ACQUIRE_SET, OP_EXTEND, OP_RELEASE, WAIT_MS_TRY};
+use crate::wire::constants_gen::{
+    HOLDER_LIMIT_SHARED, INSPECT_HOLDERS_MAX, OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
+};
+use crate::wire::replies::HolderEntry;
 use std::collections::HashMap;
 use std::future::IntoFuture;
 use std::sync::Arc;
@@ -44,9 +49,9 @@ pub fn fake_ticket<K: Into<Vec<u8>>>(token: u64, keys: impl IntoIterator<Item = 
 
 /// Provides a fake [`Client`] for tests. No server or runtime is required.
 ///
-/// Locks are local to each fake, and acquire calls never wait. Acquiring a held key fails
-/// immediately, with [`Kind::Held`] if the wait timeout is 0 and [`Kind::Timeout`] otherwise.
-/// Tokens start at 1, and every lease lasts at least a day.
+/// Locks are local to each fake, and acquire calls never wait. A call that would have to wait
+/// fails immediately, with [`Kind::Held`] if the wait timeout is 0 and [`Kind::Timeout`] otherwise.
+/// Tokens start at 1, every lease lasts at least a day, and the client's name is `fake`.
 #[derive(Clone, Debug)]
 pub struct FakeClient {
     client: Client,
@@ -60,11 +65,13 @@ impl FakeClient {
     }
 
     fn starting_at(next_token: u64) -> Self {
+        let labels = Labels::from_name("fake");
+        let server = FakeServer { holders: HashMap::new(), next_token, label: labels.text.clone() };
         let settings = Settings {
             endpoints: Vec::new(),
             client_id: 0,
             seed: [0; 16],
-            label: Vec::new(),
+            labels,
             secret: Vec::new(),
             fingerprint: None,
             key_prefix: Vec::new(),
@@ -81,7 +88,7 @@ impl FakeClient {
         let driver = Driver::new(None, Core::new(settings), transport, None);
         driver.enter(|inner, _| {
             inner.core.pretend_ready();
-            inner.fake_server = Some(FakeServer { tokens: HashMap::new(), next_token });
+            inner.fake_server = Some(server);
         });
         Self { client: Client::new(Arc::new(Keeper { driver })) }
     }
@@ -98,14 +105,15 @@ impl FakeClient {
         blocking::Client::without_thread(self.client())
     }
 
-    /// Revokes the ticket that holds `key`, as if an operator had released it. Does nothing if the
-    /// key is free.
+    /// Revokes every ticket that holds `key`, as if an operator had released it. Does nothing if
+    /// the key is free.
     pub fn lose(&self, key: impl AsRef<[u8]>) {
         self.client.keeper().driver.enter(|inner, _| {
             let Some(server) = &mut inner.fake_server else { return };
-            let Some(&token) = server.tokens.get(key.as_ref()) else { return };
-            server.free(token);
-            inner.core.ticket_dropped(token, LostReason::Operator);
+            for FakeHolder { token, .. } in server.holders_of(key.as_ref()).to_vec() {
+                server.free(token);
+                inner.core.ticket_dropped(token, LostReason::Operator);
+            }
         });
     }
 }
@@ -118,9 +126,17 @@ impl Default for FakeClient {
 
 /// An in-process fake server that answers every request immediately.
 pub(crate) struct FakeServer {
-    /// Maps each held key to the token of the ticket that holds it.
-    tokens: HashMap<Vec<u8>, u64>,
+    /// The holders of each held key, oldest first.
+    holders: HashMap<Vec<u8>, Vec<FakeHolder>>,
     next_token: u64,
+    label: String,
+}
+
+#[derive(Clone, Copy)]
+struct FakeHolder {
+    token: u64,
+    limit: u16,
+    ends_ns: i64,
 }
 
 impl FakeServer {
@@ -137,30 +153,72 @@ impl FakeServer {
         // Enforce a minimum lease, because the fake client has no timer to renew leases.
         core.requests[handle].lease_ms = core.requests[handle].lease_ms.max(LEASE_MS);
         let request = &core.requests[handle];
+        let ends_ns = now_ns + i64::from(request.lease_ms) * NS_PER_MS;
         match (request.op, request.ticket) {
-            (OP_ACQUIRE | OP_ACQUIRE_SET, _) if request.keys.iter().any(|key| self.tokens.contains_key(key)) => {
+            _ if request.is_acquire() && !self.has_room_for(request) => {
                 let kind = if request.wait_ms == WAIT_MS_TRY { Kind::Held } else { Kind::Timeout };
                 core.fail(handle, Error::new(kind, format!("{} is held", quoted(&request.keys))));
             }
-            (OP_ACQUIRE | OP_ACQUIRE_SET, _) => {
-                self.tokens.extend(request.keys.iter().map(|key| (key.clone(), self.next_token)));
-                core.granted(handle, self.next_token, 0, now_ns);
+            _ if request.is_acquire() => {
+                let holder = FakeHolder { token: self.next_token, limit: request.limit, ends_ns };
+                for key in request.keys.iter() {
+                    self.holders.entry(key.clone()).or_default().push(holder);
+                }
+                core.granted(handle, holder.token, 0, now_ns);
                 self.next_token = self.next_token.wrapping_add(1);
             }
             (OP_RELEASE, Some(ticket)) => {
                 self.free(core.tickets[ticket].token);
                 core.release_answered(handle, true, now_ns);
             }
-            (OP_EXTEND, Some(_)) => core.extend_answered(handle, request.lease_ms, now_ns),
-            (OP_EXTEND, None) if self.tokens.get(&request.keys[0]) == Some(&request.token) => {
+            (OP_EXTEND, Some(ticket)) => {
+                self.extend(core.tickets[ticket].token, ends_ns);
+                core.extend_answered(handle, request.lease_ms, now_ns);
+            }
+            (OP_EXTEND, None) if self.holders_of(&request.keys[0]).iter().any(|held| held.token == request.token) => {
+                self.extend(request.token, ends_ns);
                 core.adopted(handle, request.lease_ms, now_ns);
             }
             (OP_EXTEND, None) => core.fail(handle, Error::new(Kind::NotHeld, "no ticket has this reference")),
+            (OP_INSPECT, _) => {
+                let inspection = self.inspect(&request.keys[0], now_ns);
+                core.settle(handle, Ok(Value::Inspection(Box::new(inspection))));
+            }
             _ => core.settle(handle, Ok(Value::Nothing)),
         }
     }
 
+    fn holders_of(&self, key: &[u8]) -> &[FakeHolder] {
+        self.holders.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether the request's limit and every holder's limit allow one more holder.
+    fn has_room_for(&self, request: &Request) -> bool {
+        request.keys.iter().map(|key| self.holders_of(key)).all(|holders| {
+            let mut limits = holders.iter().map(|holder| holder.limit).chain([request.limit]);
+            limits.all(|limit| limit == HOLDER_LIMIT_SHARED || holders.len() < usize::from(limit))
+        })
+    }
+
+    fn inspect(&self, key: &[u8], now_ns: i64) -> Inspection {
+        let holders = self.holders_of(key);
+        let listed = holders.iter().take(INSPECT_HOLDERS_MAX).map(|&FakeHolder { token, limit, ends_ns }| {
+            let remaining_ms = u32::try_from((ends_ns - now_ns) / NS_PER_MS).unwrap_or(0);
+            Holder::new(&HolderEntry { token, limit, remaining_ms, label: &self.label })
+        });
+        Inspection { holders: listed.collect(), holder_count: holders.len(), ..Inspection::default() }
+    }
+
+    fn extend(&mut self, token: u64, ends_ns: i64) {
+        for holder in self.holders.values_mut().flatten().filter(|holder| holder.token == token) {
+            holder.ends_ns = holder.ends_ns.max(ends_ns);
+        }
+    }
+
     fn free(&mut self, token: u64) {
-        self.tokens.retain(|_, holder| *holder != token);
+        self.holders.retain(|_, holders| {
+            holders.retain(|holder| holder.token != token);
+            !holders.is_empty()
+        });
     }
 }

@@ -26,6 +26,8 @@ use tracing::Level;
 #[derive(Debug)]
 pub struct Ticket {
     handle: TicketRef,
+    /// Saves `drop` a call into the client.
+    is_released: bool,
 }
 
 /// A handle to a ticket, for use in other tasks. It supports the same operations as the ticket, but
@@ -57,7 +59,7 @@ impl Drop for Shared {
 
 impl Ticket {
     pub(crate) fn new(keeper: Arc<Keeper>, grant: Grant) -> Self {
-        Self { handle: TicketRef { shared: Arc::new(Shared { keeper, grant }) } }
+        Self { handle: TicketRef { shared: Arc::new(Shared { keeper, grant }) }, is_released: false }
     }
 
     /// Returns a handle to this ticket that other tasks can use.
@@ -70,8 +72,10 @@ impl Ticket {
     ///
     /// Fails with [`Kind::Lost`] if the ticket was lost. If no reply arrives within the reply
     /// timeout, the call succeeds and the release stays queued. Dropping the future does not cancel the release.
-    pub async fn release(self) -> Result<()> {
-        self.handle.release().await
+    pub async fn release(mut self) -> Result<()> {
+        self.handle.release().await?;
+        self.is_released = true;
+        Ok(())
     }
 
     /// Gives up ownership of the ticket and returns a reference to pass to
@@ -93,6 +97,9 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
+        if self.is_released {
+            return;
+        }
         let shared = &self.handle.shared;
         shared.keeper.driver.enter(|inner, now_ns| inner.core.release_ticket(shared.grant.ticket, None, now_ns));
     }
@@ -122,7 +129,8 @@ impl TicketRef {
 
     /// Returns the fencing token. Each new ticket gets a higher token, regardless of its key. Pass
     /// the token to the resource that the lock protects. The resource should reject any token lower
-    /// than the highest it has seen.
+    /// than the highest it has seen. That rule is for exclusive tickets, because the holders of a
+    /// shared key have different tokens that are all valid.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.shared.grant.token

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use ticketing::wire::constants_gen::FINGERPRINT_BYTES;
 use ticketing::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
-use ticketing::wire::replies::{check_drop_reason, check_error_code, check_welcome, frame_size, Reply};
+use ticketing::wire::replies::{check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, Reply};
 use ticketing_codec::{decode, encode, Fields, Sender, Value};
 
 /// One test vector, as an ordered list of field names and values.
@@ -66,7 +66,7 @@ fn sender(stanza: &Stanza) -> Sender {
 
 #[test]
 fn frames_are_encoded_and_decoded() {
-    for file in ["v4-client.vec", "v4-server.vec"] {
+    for file in ["v5-client.vec", "v5-server.vec"] {
         for stanza in stanzas(file) {
             let (id, wire) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")));
             let wanted = fields(&stanza);
@@ -91,12 +91,14 @@ fn check_reply(id: &str, reply: &Reply<'_>, fields: &Fields) {
         let same = match (*name, value) {
             ("request_id" | "echo", Value::Number(number)) => reply.id == *number,
             ("token", Value::Number(number)) => reply.token == *number,
-            ("waited_ms" | "lease_ms", Value::Number(number)) => u64::from(reply.ms) == *number,
+            ("waited_ms" | "lease_ms" | "paused_ms", Value::Number(number)) => u64::from(reply.ms) == *number,
             ("code" | "reason" | "role", Value::Number(number)) => u64::from(reply.code) == *number,
+            ("holders", Value::Number(number)) => u64::from(reply.holders) == *number,
+            ("waiters", Value::Number(number)) => u64::from(reply.waiters) == *number,
             ("keepalive_s", Value::Number(number)) => u64::from(reply.keepalive_s) == *number,
             ("fingerprint", Value::Bytes(bytes)) => reply.fingerprint == bytes,
             ("proof", Value::Bytes(bytes)) => reply.proof == bytes,
-            ("leader" | "text", Value::Bytes(bytes)) => reply.tail == bytes,
+            ("leader" | "text" | "oldest", Value::Bytes(bytes)) => reply.tail == bytes,
             _ => panic!("{id}: {name} is not known here"),
         };
         assert!(same, "{id}: {name} is {value:?}, read as {reply:?}");
@@ -105,7 +107,7 @@ fn check_reply(id: &str, reply: &Reply<'_>, fields: &Fields) {
 
 #[test]
 fn malformed_frames_are_refused() {
-    for file in ["v4-client-malformed.vec", "v4-server-malformed.vec"] {
+    for file in ["v5-client-malformed.vec", "v5-server-malformed.vec"] {
         for stanza in stanzas(file) {
             let (id, wire, layer) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")), value(&stanza, "layer"));
             let error = decode(sender(&stanza), &wire).err();
@@ -128,6 +130,7 @@ fn reader_takes(wire: &[u8]) -> bool {
                 b'W' => check_welcome(reply.code, reply.keepalive_s).is_ok(),
                 b'D' => check_drop_reason(reply.code).is_ok(),
                 b'E' => check_error_code(reply.code).is_ok(),
+                b'Q' => parse_holders(reply.tail).is_ok(),
                 _ => true,
             }
         }
@@ -136,7 +139,7 @@ fn reader_takes(wire: &[u8]) -> bool {
 
 #[test]
 fn greetings_are_read_or_refused() {
-    for stanza in stanzas("v4-preambles.vec") {
+    for stanza in stanzas("v5-preambles.vec") {
         let (id, wire) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")));
         let read = Greeting::parse(&wire);
         if !value(&stanza, "error").is_empty() {
@@ -156,7 +159,7 @@ fn greetings_are_read_or_refused() {
 #[test]
 fn hashes_have_their_results() {
     let mut seen = BTreeMap::new();
-    for stanza in stanzas("v4-hashes.vec") {
+    for stanza in stanzas("v5-hashes.vec") {
         let data = |name: &str| bytes(value(&stanza, name));
         let number = |name: &str| value(&stanza, name).parse::<u64>().expect("a number");
         let hash = value(&stanza, "hash");

@@ -8,6 +8,8 @@
 mod codec;
 mod lines;
 mod log;
+#[macro_use]
+mod options;
 mod verbs;
 
 use lines::{parse, show, Answer, Fields};

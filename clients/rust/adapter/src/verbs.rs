@@ -2,20 +2,21 @@
 
 use crate::codec::{do_decode, do_encode, do_mac, do_nonce, do_proof};
 use crate::lines::{Answer, Fields, Item};
+use crate::options::{builder_of, duration, limit_fits};
 use crate::Verb;
 use std::collections::HashMap;
 use std::io::Write;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use ticketing::wire::constants_gen::SPEC_DIGEST;
+use ticketing::wire::constants_gen::{HOLDER_LIMIT_SHARED, SPEC_DIGEST};
 use ticketing::wire::Malformed;
-use ticketing::{blocking, Client, Error, Kind, Lost, Ticket, TicketRef};
+use ticketing::{blocking, Client, Error, Holder, Kind, Lost, Ticket, TicketRef};
 
 const FEATURES: &str =
     "async,sync,codec_both,detach,async:cancel,async:cancel_after,scope,async:scope_cancel,background,\
                         renewal,events,forget,slow_hook,tls,mtls,unix,ipv6,fractional,contend";
-const ACQUIRING: &str = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text";
+const ACQUIRING: &str = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Api {
@@ -104,51 +105,6 @@ pub fn wrong(text: &str) -> Ended {
     Ended::Answer(Answer::fail(text))
 }
 
-fn duration(fields: &Fields, name: &str) -> Option<Duration> {
-    let ms = fields.number(&format!("{name}_ms")).map(Duration::from_millis);
-    ms.or_else(|| fields.number(&format!("{name}_ns")).map(Duration::from_nanos))
-}
-
-/// Applies a request's options to an async or blocking builder.
-macro_rules! with_options {
-    ($builder:expr, $fields:expr, lease) => {{
-        let mut builder = $builder;
-        if let Some(lease) = duration($fields, "lease") {
-            builder = builder.lease(lease);
-        }
-        if $fields.has("auto_extend") {
-            builder = builder.auto_extend($fields.flag("auto_extend"));
-        }
-        builder
-    }};
-    ($builder:expr, $fields:expr) => {{
-        let mut builder = with_options!($builder, $fields, lease);
-        if let Some(wait) = duration($fields, "wait") {
-            builder = builder.wait_timeout(wait);
-        }
-        builder
-    }};
-}
-
-/// Builds an acquire request for one or more keys. `try_acquire` accepts only one key, so it is
-/// emulated for multi-key requests by setting the wait timeout to 0.
-macro_rules! acquire_of {
-    ($client:expr, $fields:expr, $always:expr) => {{
-        let many = $fields.has("keys");
-        let builder = if many {
-            $client.acquire_set($fields.list("keys"))
-        } else {
-            $client.acquire($fields.bytes("key").unwrap_or_default())
-        };
-        let builder = with_options!(builder, $fields);
-        if (many || $always) && $fields.flag("try") {
-            builder.wait_timeout(Duration::ZERO)
-        } else {
-            builder
-        }
-    }};
-}
-
 impl Verbs {
     /// Returns the command-specific fields that a harness command accepts, or `None` if the command
     /// is unknown.
@@ -156,7 +112,8 @@ impl Verbs {
         Some(match verb {
             "hello" | "ping" | "close" | "events" => String::new(),
             "encode" => "dir frame version client_id connection client_nonce mac label request_id wait_ms lease_ms key \
-                         keys token acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text"
+                         keys token acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text \
+                         limit holders waiters paused_ms oldest"
                 .into(),
             "decode" => "dir frame wire".into(),
             "mac" => "secret greeting version client_id connection client_nonce label".into(),
@@ -169,6 +126,7 @@ impl Verbs {
             "acquire" => ACQUIRING.into(),
             "scope" => format!("{ACQUIRING} hold_ms raise"),
             "contend" => format!("{ACQUIRING} times file"),
+            "inspect" => "key text".into(),
             "adopt" => "reference lease_ms lease_ns auto_extend".into(),
             "release" | "hand_over" | "ticket" => "ticket".into(),
             "extend" => "ticket lease_ms lease_ns".into(),
@@ -184,6 +142,7 @@ impl Verbs {
             return Answer::unsupported(); // A std::time::Duration has no sign.
         }
         let done = match verb.as_str() {
+            "acquire" | "scope" | "contend" if !limit_fits(&fields) => Ok(Answer::err("invalid_argument")),
             "hello" => Ok(Answer::ok()
                 .with("protocol", 1)
                 .with("language", "rust")
@@ -207,6 +166,7 @@ impl Verbs {
             "ticket" => self.ticket(&fields).map(|handle| ticket_answer(&handle)),
             "wait_lost" => self.wait_lost(&fields).await,
             "forget" => self.forget(&fields),
+            "inspect" => self.inspect(&fields).await,
             "ping" => self.ping(&fields).await,
             "close" => match self.client(&fields) {
                 Ok((client, _)) => Ok(close(client).await),
@@ -289,46 +249,10 @@ impl Verbs {
         let seen = Seen::default();
         let hook = seen.clone();
         let delay = duration(fields, "event_delay").unwrap_or_default();
-        let mut builder = with_options!(Client::builder(), fields).on_event(move |event| {
+        let builder = builder_of(fields)?.on_event(move |event| {
             std::thread::sleep(delay);
             hook.lock().expect("the events").push(event.kind());
         });
-        for (name, set) in [
-            ("url", ticketing::Builder::url as fn(_, String) -> _),
-            ("label", ticketing::Builder::label),
-            ("name", ticketing::Builder::name),
-        ] {
-            if let Some(text) = fields.text(name) {
-                builder = set(builder, text);
-            }
-        }
-        for (name, set) in [
-            ("secret", ticketing::Builder::secret as fn(_, Vec<u8>) -> _),
-            ("key_prefix", ticketing::Builder::key_prefix),
-            ("fingerprint", ticketing::Builder::fingerprint),
-        ] {
-            if let Some(bytes) = fields.bytes(name) {
-                builder = set(builder, bytes);
-            }
-        }
-        if let Some(id) = fields.number("client_id") {
-            builder = builder.client_id(id);
-        }
-        if let Some(seed) = fields.bytes("seed") {
-            builder = builder.seed(seed.try_into().map_err(|_| wrong("a seed has 16 bytes"))?);
-        }
-        if let Some(time) = duration(fields, "connect_for") {
-            builder = builder.connect_for(time);
-        }
-        if let Some(time) = duration(fields, "reply_timeout") {
-            builder = builder.reply_timeout(time);
-        }
-        if fields.has("release_on_close") {
-            builder = builder.release_on_close(fields.flag("release_on_close"));
-        }
-        if let Some(tls) = tls_of(fields) {
-            builder = builder.tls(tls);
-        }
         let client = match self.api_of(fields) {
             Api::Async if fields.flag("lazy") => AnyClient::Async(builder.connect_lazy()?),
             Api::Blocking if fields.flag("lazy") => AnyClient::Blocking(builder.connect_lazy_blocking()?),
@@ -347,12 +271,12 @@ impl Verbs {
         let key = fields.bytes("key").unwrap_or_default();
         match self.client(fields)?.0 {
             AnyClient::Async(client) if tries => {
-                let ticket = with_options!(client.try_acquire(key), fields, lease).await?;
+                let ticket = with_sharing!(with_options!(client.try_acquire(key), fields, lease), fields).await?;
                 Ok(hold(ticket.ok_or_else(held)?))
             }
             AnyClient::Async(client) => Ok(hold(acquire_of!(client, fields, false).await?)),
             AnyClient::Blocking(client) if tries => {
-                let ticket = with_options!(client.try_acquire(key), fields, lease).call()?;
+                let ticket = with_sharing!(with_options!(client.try_acquire(key), fields, lease), fields).call()?;
                 Ok(hold_blocking(ticket.ok_or_else(held)?))
             }
             AnyClient::Blocking(client) => Ok(hold_blocking(acquire_of!(client, fields, false).wait()?)),
@@ -414,6 +338,25 @@ impl Verbs {
             AnyClient::Blocking(client) => client.ping()?,
         }
         Ok(Answer::ok())
+    }
+
+    async fn inspect(&self, fields: &Fields) -> Done {
+        let key = fields.bytes("key").unwrap_or_default();
+        let found = match self.client(fields)?.0 {
+            AnyClient::Async(client) => client.inspect(key).await?,
+            AnyClient::Blocking(client) => client.inspect(key)?,
+        };
+        let numbers = |of: fn(&Holder) -> String| found.holders.iter().map(of).collect::<Vec<_>>().join(",");
+        let texts = |of: fn(&Holder) -> &str| found.holders.iter().map(|one| of(one).into()).collect::<Vec<Vec<u8>>>();
+        Ok(Answer::ok()
+            .with("holders", found.holder_count as u64)
+            .with("waiters", found.waiter_count as u64)
+            .with("paused_ms", found.paused_for.as_millis() as u64)
+            .with("tokens", numbers(|holder| holder.token.to_string()))
+            .with("limits", numbers(|holder| holder.limit.unwrap_or(HOLDER_LIMIT_SHARED.into()).to_string()))
+            .with("remaining_ms", numbers(|holder| holder.remaining.as_millis().to_string()))
+            .with("labels", texts(|holder| &holder.label))
+            .with("names", texts(|holder| &holder.name)))
     }
 
     async fn scope(&self, fields: &Fields) -> Done {
@@ -524,18 +467,4 @@ fn count(path: &str, token: u64) -> std::io::Result<()> {
     std::fs::write(path, (number + 1).to_string())?;
     let mut tokens = std::fs::OpenOptions::new().append(true).create(true).open(format!("{path}.tokens"))?;
     writeln!(tokens, "{token}")
-}
-
-fn tls_of(fields: &Fields) -> Option<ticketing::Tls> {
-    let mut tls = ticketing::Tls::new();
-    if let Some(path) = fields.text("tls_ca") {
-        tls = tls.ca_file(path);
-    }
-    if let (Some(cert), Some(key)) = (fields.text("tls_cert"), fields.text("tls_key")) {
-        tls = tls.client_cert(cert, key);
-    }
-    if let Some(name) = fields.text("tls_server_name") {
-        tls = tls.server_name(name);
-    }
-    ["tls_ca", "tls_cert", "tls_server_name"].iter().any(|name| fields.has(name)).then_some(tls)
 }

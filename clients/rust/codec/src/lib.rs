@@ -2,12 +2,12 @@
 
 use ticketing::wire::constants_gen::{
     client_body_bytes, server_body_bytes, CLIENT_MAC_BYTES, CLIENT_NONCE_BYTES, FINGERPRINT_BYTES, HEADER_BYTES,
-    KEY_BYTES_MAX, KEY_BYTES_MIN, LEASE_MS_MAX, LEASE_MS_MIN, OP_ACQUIRE, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND,
-    OP_HELLO, OP_PING, OP_RELEASE, PROOF_BYTES, REPLY_CANCELLED, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED,
-    REPLY_GRANTED, REPLY_LEADER, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED, REPLY_TIMED_OUT,
-    REPLY_WELCOME, SET_KEYS_MAX, SET_KEYS_MIN,
+    HOLDER_LIMIT_MIN, KEY_BYTES_MAX, KEY_BYTES_MIN, LEASE_MS_MAX, LEASE_MS_MIN, OP_ACQUIRE, OP_ACQUIRE_LIMITED,
+    OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_HELLO, OP_INSPECT, OP_PING, OP_RELEASE, PROOF_BYTES, REPLY_CANCELLED,
+    REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER, REPLY_NOT_HELD,
+    REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED, REPLY_TIMED_OUT, REPLY_WELCOME, SET_KEYS_MAX, SET_KEYS_MIN,
 };
-use ticketing::wire::replies::{check_drop_reason, check_error_code, check_welcome};
+use ticketing::wire::replies::{check_drop_reason, check_error_code, check_welcome, parse_holders};
 use ticketing::wire::{is_label, malformed, Malformed};
 
 /// The value of a field.
@@ -85,11 +85,15 @@ const WELCOME_FIELDS: &[Field] = &[
     Field::Raw("fingerprint", FINGERPRINT_BYTES),
     Field::Raw("proof", PROOF_BYTES),
 ];
+const HOLDERS_FIELDS: &[Field] =
+    &[REQUEST_ID, Field::Integer("holders", 4), Field::Integer("waiters", 4), Field::Integer("paused_ms", 4)];
 
 const CLIENT_FRAMES: &[Layout] = &[
     layout("hello", OP_HELLO, HELLO_FIELDS, "label"),
     layout("acquire", OP_ACQUIRE, &[REQUEST_ID, WAIT_MS, LEASE_MS], "key"),
     layout("acquire_set", OP_ACQUIRE_SET, &[REQUEST_ID, WAIT_MS, LEASE_MS], "keys"),
+    layout("acquire_limited", OP_ACQUIRE_LIMITED, &[REQUEST_ID, WAIT_MS, LEASE_MS, Field::Integer("limit", 2)], "key"),
+    layout("inspect", OP_INSPECT, &[REQUEST_ID], "key"),
     layout("release", OP_RELEASE, &[REQUEST_ID, TOKEN], "key"),
     layout("extend", OP_EXTEND, &[REQUEST_ID, TOKEN, LEASE_MS], "key"),
     layout("cancel", OP_CANCEL, &[REQUEST_ID, Field::Integer("acquire_id", 8)], "key"),
@@ -105,6 +109,7 @@ const SERVER_FRAMES: &[Layout] = &[
     layout("not_held", REPLY_NOT_HELD, &[REQUEST_ID], ""),
     layout("extended", REPLY_EXTENDED, &[REQUEST_ID, LEASE_MS], ""),
     layout("cancelled", REPLY_CANCELLED, &[REQUEST_ID], ""),
+    layout("holders", REPLY_HOLDERS, HOLDERS_FIELDS, "oldest"),
     layout("dropped", REPLY_DROPPED, &[TOKEN, Field::Integer("reason", 1)], ""),
     layout("leader", REPLY_LEADER, &[], "leader"),
     layout("error", REPLY_ERROR, &[REQUEST_ID, Field::Integer("code", 1)], "text"),
@@ -200,8 +205,11 @@ pub fn decode(from: Sender, frame: &[u8]) -> Result<(&'static str, Fields), Malf
         "" => {}
         "keys" => fields.push(("keys", Value::Keys(parse_keys(body)?))),
         tail => {
-            if tail == "label" && !is_label(body) {
-                return Err(malformed("body", "label has bytes other than printable ASCII without space"));
+            if tail == "label" && !is_label(body, frame[HEADER_BYTES]) {
+                return Err(malformed("body", "the label has characters that the hello's version forbids"));
+            }
+            if tail == "oldest" {
+                parse_holders(body)?;
             }
             fields.push((tail, Value::Bytes(body.to_vec())));
         }
@@ -218,6 +226,9 @@ fn check_value(from: Sender, frame: &str, name: &str, value: &Value, before: &Fi
                 return Err(malformed("body", format!("lease_ms {number} is not {LEASE_MS_MIN} to {LEASE_MS_MAX}")));
             }
             Ok(())
+        }
+        (Sender::Client, _, "limit") if number < u64::from(HOLDER_LIMIT_MIN) => {
+            Err(malformed("body", format!("limit {number} is less than {HOLDER_LIMIT_MIN}")))
         }
         (Sender::Server, "welcome", "keepalive_s") => match before.first() {
             Some((_, Value::Number(role))) => {

@@ -6,7 +6,8 @@
 
 use libfuzzer_sys::fuzz_target;
 use ticketing_codec::{decode, encode, Sender, Value};
-use ticketing::wire::replies::{frame_size, Reply};
+use ticketing::wire::constants_gen::{INSPECT_HOLDERS_MAX, REPLY_HOLDERS};
+use ticketing::wire::replies::{frame_size, parse_holders, Reply};
 
 fuzz_target!(|data: &[u8]| {
     let mut rest = data;
@@ -17,6 +18,14 @@ fuzz_target!(|data: &[u8]| {
         let (frame, after) = rest.split_at(size);
         let reply = Reply::parse(frame);
         assert_eq!(reply.op, frame[0]);
+        if reply.op == REPLY_HOLDERS {
+            let listed = parse_holders(reply.tail);
+            assert_eq!(listed.is_ok(), decode(Sender::Server, frame).is_ok());
+            if let Ok(listed) = listed {
+                assert!(listed.len() <= INSPECT_HOLDERS_MAX);
+                assert_eq!(listed.iter().map(|holder| 15 + holder.label.len()).sum::<usize>(), reply.tail.len());
+            }
+        }
         if let Ok((name, fields)) = decode(Sender::Server, frame) {
             let fields: Vec<(&str, Value)> = fields;
             assert_eq!(encode(Sender::Server, name, &fields).as_deref(), Ok(frame));

@@ -4,10 +4,9 @@
 use super::urls::unescape;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    CLIENT_LEASE_MS_DEFAULT, KEY_BYTES_MAX, LABEL_BYTES_MAX, LABEL_BYTES_MIN, SECRET_BYTES_MAX, SET_KEYS_MAX,
+    CLIENT_LEASE_MS_DEFAULT, HOLDER_LIMIT_MAX, HOLDER_LIMIT_SHARED, KEY_BYTES_MAX, SECRET_BYTES_MAX, SET_KEYS_MAX,
     WAIT_MS_FOREVER, WAIT_MS_MAX,
 };
-use crate::wire::is_label;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +28,33 @@ impl AcquireOptions {
         let auto_extend = self.auto_extend.or(defaults.auto_extend).unwrap_or(lease_ms.is_none());
         let wait_ms = self.wait_ms.or(defaults.wait_ms).unwrap_or(WAIT_MS_FOREVER);
         (lease_ms.unwrap_or(CLIENT_LEASE_MS_DEFAULT), wait_ms, auto_extend)
+    }
+}
+
+/// The limit of a ticket that tolerates no other holder.
+pub(crate) const EXCLUSIVE: u16 = 1;
+
+/// What a caller has said about other holders of the key.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Sharing {
+    pub(crate) limit: Option<usize>,
+    pub(crate) shared: bool,
+    pub(crate) is_set: bool,
+}
+
+impl Sharing {
+    /// Returns the limit as the protocol writes it.
+    pub(crate) fn wire_limit(self) -> Result<u16, Error> {
+        match (self.limit, self.shared) {
+            (None, false) => Ok(EXCLUSIVE),
+            _ if self.is_set => Err(Error::invalid("a set is always exclusive: limit and shared are for a single key")),
+            (Some(_), true) => Err(Error::invalid("limit and shared can't be combined: a reader has no limit")),
+            (None, true) => Ok(HOLDER_LIMIT_SHARED),
+            (Some(limit), false) => match u16::try_from(limit) {
+                Ok(limit @ EXCLUSIVE..=HOLDER_LIMIT_MAX) => Ok(limit),
+                _ => Err(Error::invalid(format!("the limit must be 1 to {HOLDER_LIMIT_MAX} (got {limit})"))),
+            },
+        }
     }
 }
 
@@ -128,27 +154,6 @@ pub(crate) fn parse_reference(reference: &str) -> Result<(u64, Vec<u8>), Error> 
     parse().ok_or_else(|| {
         Error::invalid(format!("the reference {reference:?} did not come from hand_over: <token>:<key>"))
     })
-}
-
-/// Builds the client's label: its name, sanitised and truncated to fit, followed by the language
-/// and version.
-pub(crate) fn make_label(name: &str) -> Vec<u8> {
-    let tail = concat!(";rust/", env!("CARGO_PKG_VERSION"));
-    let mut label: Vec<u8> = name.chars().map(|c| if c.is_ascii_graphic() { c as u8 } else { b'_' }).collect();
-    label.truncate(LABEL_BYTES_MAX - tail.len());
-    label.extend_from_slice(tail.as_bytes());
-    label
-}
-
-/// Validates a custom client label. Custom labels are intended for tests.
-pub(crate) fn check_label(label: &str) -> Result<(), Error> {
-    if !(LABEL_BYTES_MIN..=LABEL_BYTES_MAX).contains(&label.len()) || !is_label(label.as_bytes()) {
-        return Err(Error::invalid(format!(
-            "the label is {label:?}: it must be {LABEL_BYTES_MIN} to {LABEL_BYTES_MAX} bytes of printable ASCII \
-             without spaces"
-        )));
-    }
-    Ok(())
 }
 
 /// Validates a secret. Error messages never include the secret.

@@ -1,6 +1,6 @@
 //! Starts API calls by validating their arguments and building their requests.
 
-use super::arguments::{parse_reference, wire_set, AcquireOptions};
+use super::arguments::{parse_reference, wire_set, AcquireOptions, EXCLUSIVE};
 use super::deadlines::{Owner, NEVER};
 use super::effects::Call;
 use super::requests::{Purpose, Request, RequestKey, NS_PER_MS};
@@ -8,7 +8,8 @@ use super::tickets::TicketKey;
 use super::Core;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    CLIENT_WAIT_WARNING_MS, OP_ACQUIRE, OP_ACQUIRE_SET, OP_EXTEND, OP_PING, WAIT_MS_FOREVER, WAIT_MS_TRY,
+    CLIENT_WAIT_WARNING_MS, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_EXTEND, OP_INSPECT, OP_PING,
+    WAIT_MS_FOREVER, WAIT_MS_TRY,
 };
 use crate::wire::requests as frames;
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use std::sync::Arc;
 pub(crate) enum Command {
     Open,
     Close,
-    Acquire { keys: Vec<Vec<u8>>, options: AcquireOptions },
+    Acquire { keys: Vec<Vec<u8>>, limit: u16, options: AcquireOptions },
     Adopt { reference: String, options: AcquireOptions },
+    Inspect { key: Vec<u8> },
     Ping,
     Extend { ticket: TicketKey, lease_ms: Option<u32> },
     Release { ticket: TicketKey },
@@ -33,8 +35,11 @@ impl Core {
             Command::Open => self.open(call, now_ns),
             Command::Close => self.close(Some(call), now_ns),
             Command::Release { ticket } => self.release_ticket(ticket, Some(call), now_ns),
-            Command::Acquire { keys, options } => return self.acquire(keys, options, call, now_ns).map(Some),
+            Command::Acquire { keys, limit, options } => {
+                return self.acquire(keys, limit, options, call, now_ns).map(Some)
+            }
             Command::Adopt { reference, options } => return self.adopt(&reference, options, call, now_ns).map(Some),
+            Command::Inspect { key } => return self.inspect(key, call, now_ns).map(Some),
             Command::Ping => return self.ping(call, now_ns).map(Some),
             Command::Extend { ticket, lease_ms } => return Ok(Some(self.extend(ticket, lease_ms, call, now_ns))),
         }
@@ -44,6 +49,7 @@ impl Core {
     fn acquire(
         &mut self,
         keys: Vec<Vec<u8>>,
+        limit: u16,
         options: AcquireOptions,
         call: Call,
         now_ns: i64,
@@ -54,15 +60,16 @@ impl Core {
         self.check_open()?;
         request.id = self.take_id();
         let (id, wait_ms, lease_ms) = (request.id, request.wait_ms, request.lease_ms);
-        if let [key] = &*request.keys {
-            request.frame = frames::acquire(id, wait_ms, lease_ms, key);
-        } else {
-            request.op = OP_ACQUIRE_SET;
-            request.frame = frames::acquire_set(id, wait_ms, lease_ms, &request.keys);
-        }
+        request.limit = limit;
+        (request.op, request.frame) = match &*request.keys {
+            [key] if limit == EXCLUSIVE => (OP_ACQUIRE, frames::acquire(id, wait_ms, lease_ms, key)),
+            [key] => (OP_ACQUIRE_LIMITED, frames::acquire_limited(id, wait_ms, lease_ms, limit, key)),
+            keys => (OP_ACQUIRE_SET, frames::acquire_set(id, wait_ms, lease_ms, keys)),
+        };
         let key = self.requests.insert(request);
         self.set_wait_bounds(key);
         self.issue(key, now_ns);
+        self.fail_if_server_is_too_old(key, now_ns);
         Ok(key)
     }
 
@@ -117,6 +124,20 @@ impl Core {
         let key = self.requests.insert(request);
         self.set_reply_bound(key);
         self.issue(key, now_ns);
+        Ok(key)
+    }
+
+    /// Asks who holds a key.
+    fn inspect(&mut self, key: Vec<u8>, call: Call, now_ns: i64) -> Result<RequestKey, Error> {
+        let mut request = Request::new(OP_INSPECT, Some(call), now_ns);
+        (request.keys, request.shown_keys) = wire_set(vec![key], &self.settings.key_prefix)?;
+        self.check_open()?;
+        request.id = self.take_id();
+        request.frame = frames::inspect(request.id, &request.keys[0]);
+        let key = self.requests.insert(request);
+        self.set_reply_bound(key);
+        self.issue(key, now_ns);
+        self.fail_if_server_is_too_old(key, now_ns);
         Ok(key)
     }
 

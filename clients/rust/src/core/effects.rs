@@ -5,6 +5,7 @@ use super::rounds::Attempt;
 use super::tickets::TicketKey;
 use crate::errors::Error;
 use crate::events::Event;
+use crate::holders::Inspection;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use tracing::Level;
@@ -29,6 +30,7 @@ pub(crate) struct Grant {
 pub(crate) enum Value {
     Nothing,
     Ticket(Grant),
+    Inspection(Box<Inspection>),
 }
 
 pub(crate) type Outcome = Result<Value, Error>;

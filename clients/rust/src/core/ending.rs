@@ -9,10 +9,11 @@ use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{
-    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_CLOSE_TIMEOUT_MS, CLIENT_WAIT_OVERRUN_MS, OP_CANCEL,
-    OP_EXTEND, OP_RELEASE, WAIT_MS_TRY,
+    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_CLOSE_TIMEOUT_MS, CLIENT_WAIT_OVERRUN_MS,
+    OP_ACQUIRE_LIMITED, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
 };
 use crate::wire::requests as frames;
+use crate::wire::SHARING_VERSION;
 use std::time::Duration;
 use tracing::Level;
 
@@ -29,9 +30,9 @@ enum OpenEnd {
 }
 
 impl Core {
-    /// Cleans up after a caller abandons an acquire, extend, adopt or ping call. No waiter or
-    /// ticket is left behind, no matter how far the request has progressed. `outcome` is the result
-    /// that the caller never collected, if any.
+    /// Cleans up after a caller abandons an acquire, extend, adopt, inspect or ping call. No
+    /// waiter or ticket is left behind, no matter how far the request has progressed. `outcome` is
+    /// the result that the caller never collected, if any.
     pub(crate) fn abandon(&mut self, key: RequestKey, outcome: Option<Outcome>, now_ns: i64) {
         if let Some(Ok(Value::Ticket(grant))) = outcome {
             self.release_ticket(grant.ticket, None, now_ns);
@@ -75,6 +76,23 @@ impl Core {
                     self.send_cancel(key, now_ns);
                 }
             }
+        }
+    }
+
+    /// Fails a request if the connection is ready but its protocol version lacks the request.
+    pub(super) fn fail_if_server_is_too_old(&mut self, key: RequestKey, now_ns: i64) {
+        let call = match self.requests[key].op {
+            OP_ACQUIRE_LIMITED => "an acquire with limit or shared",
+            OP_INSPECT => "inspect",
+            _ => return,
+        };
+        let version = self.link.version;
+        if self.link.is_ready() && version < SHARING_VERSION {
+            let text = format!(
+                "the server is too old: it speaks protocol version {version}, and {call} needs version \
+                 {SHARING_VERSION}"
+            );
+            self.give_up(key, Error::invalid(text), now_ns);
         }
     }
 
@@ -133,8 +151,7 @@ impl Core {
         if now_ns >= request.warn_ns {
             let waited = Duration::from_secs(duration(now_ns - request.called_ns).as_secs());
             let mut text = format!("still waiting for {} after {waited:?}", quoted(&request.shown_keys));
-            let mut own = request.keys.iter().filter_map(|key| self.held.get(self.held_keys.get(key)?));
-            if own.any(|ticket| self.tickets[*ticket].granted_ns <= request.called_ns) {
+            if request.keys.iter().any(|key| self.has_held_since(key, request.called_ns)) {
                 text += ", which this client holds itself (locks are not reentrant)";
             }
             self.requests[key].warn_ns = NEVER;

@@ -10,7 +10,7 @@ use super::Broken;
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
     error, CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, GREETING_BYTES, PROTOCOL_VERSION,
-    REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME, ROLE_FOLLOWER, ROLE_UNKNOWN,
+    PROTOCOL_VERSION_MIN, REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME, ROLE_FOLLOWER, ROLE_UNKNOWN,
 };
 use crate::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
 use crate::wire::replies::{check_error_code, check_welcome, frame_size, Reply};
@@ -37,22 +37,24 @@ impl LinkContext<'_> {
             return Ok(None);
         }
         let greeting = Greeting::parse(&link.greeting)?;
-        if !greeting.speaks_our_version() {
+        let Some(version) = greeting.common_version() else {
             let text = format!(
-                "no common version: the server speaks {} to {}, this client {PROTOCOL_VERSION}",
+                "no common version: the server speaks {} to {}, this client {PROTOCOL_VERSION_MIN} to \
+                 {PROTOCOL_VERSION}",
                 greeting.min_version(),
                 greeting.max_version()
             );
             return Ok(self.drop_link(Error::new(Kind::Protocol, text), now_ns));
-        }
+        };
+        link.version = version;
         link.hellos += 1;
         link.nonce = client_nonce(&self.settings.seed, u64::from(link.hellos));
         let hello = Hello {
-            version: PROTOCOL_VERSION,
+            version,
             client_id: self.settings.client_id,
             connection: link.hellos,
             client_nonce: &link.nonce,
-            label: &self.settings.label,
+            label: self.settings.labels.for_version(version),
         };
         let frame = hello.frame(&self.settings.secret, &link.greeting);
         link.outgoing.push(OutItem::Frame(frame));

@@ -72,6 +72,8 @@ pub(crate) struct Link {
     pub(super) state: LinkState,
     pub(super) serial: u64,
     pub(super) hellos: u32,
+    /// The protocol version in the latest hello.
+    pub(super) version: u8,
     /// The bytes of a partially received frame.
     pub(super) rest: Vec<u8>,
     pub(super) greeting: Vec<u8>,
@@ -97,6 +99,7 @@ impl Link {
             state: LinkState::Idle,
             serial: 0,
             hellos: 0,
+            version: 0,
             rest: Vec::new(),
             greeting: Vec::with_capacity(GREETING_BYTES),
             nonce: [0; 16],

@@ -9,6 +9,7 @@ pub(crate) mod effects;
 mod ending;
 mod extending;
 mod handshake;
+pub(crate) mod labels;
 mod link;
 mod opening;
 mod outbox;
@@ -25,15 +26,17 @@ mod tests;
 
 use crate::errors::{Error, Kind};
 use crate::events::Event;
+use crate::wire::constants_gen::PROTOCOL_VERSION;
 use arguments::AcquireOptions;
 use deadlines::{Alarm, Deadlines, Owner};
 use effects::{Call, Effect, Value};
+use labels::Labels;
 use link::{Link, LinkContext, News};
 use requests::{Request, RequestKey};
 use slab::Slab;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use tickets::{Expired, Held, TicketKey};
+use tickets::{Expired, Held, HeldKeys, TicketKey};
 use tracing::Level;
 use urls::Endpoint;
 
@@ -44,7 +47,7 @@ pub(crate) struct Settings {
     pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) client_id: u64,
     pub(crate) seed: [u8; 16],
-    pub(crate) label: Vec<u8>,
+    pub(crate) labels: Labels,
     pub(crate) secret: Vec<u8>,
     pub(crate) fingerprint: Option<[u8; 32]>,
     pub(crate) key_prefix: Vec<u8>,
@@ -88,8 +91,7 @@ pub(crate) struct Core {
     /// The tickets that this client holds, keyed by token. Includes tickets whose lease the server
     /// has not yet confirmed.
     held: BTreeMap<u64, TicketKey>,
-    /// Maps each held key to the token of the ticket that holds it.
-    held_keys: HashMap<Vec<u8>, u64>,
+    held_keys: HeldKeys,
     expired: Expired,
     link: Link,
     opening: Option<Call>,
@@ -118,7 +120,7 @@ impl Core {
             last_id: 0,
             tickets: Slab::new(),
             held: BTreeMap::new(),
-            held_keys: HashMap::new(),
+            held_keys: HeldKeys::default(),
             expired: Expired::default(),
             link,
             opening: None,
@@ -170,6 +172,7 @@ impl Core {
     /// requests.
     pub(crate) fn pretend_ready(&mut self) {
         self.link.state = link::LinkState::Ready;
+        self.link.version = PROTOCOL_VERSION;
     }
 
     /// Called when the driver starts to look up a host name, which has its own time limit.

@@ -26,6 +26,9 @@ impl Core {
         let opening = self.opening.take();
         self.settle_call(opening, Ok(()));
         self.queue_again(now_ns);
+        for key in self.in_order() {
+            self.fail_if_server_is_too_old(key, now_ns);
+        }
         self.ask_about_tickets(now_ns);
     }
 

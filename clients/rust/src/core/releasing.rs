@@ -47,8 +47,11 @@ impl Core {
             self.tickets[key].release_error = Some(self.lost_error(key));
         } else {
             self.leave(key, State::Releasing);
-            let error = Error::new(Kind::NotHeld, format!("{} was released", quoted(&self.tickets[key].shown_keys)));
-            self.fail_deferred(key, &error);
+            let ticket = &self.tickets[key];
+            if !ticket.deferred.is_empty() {
+                let error = Error::new(Kind::NotHeld, format!("{} was released", quoted(&ticket.shown_keys)));
+                self.fail_deferred(key, &error);
+            }
         }
         let mut request = Request::new(OP_RELEASE, None, now_ns);
         request.ticket = Some(key);

@@ -5,12 +5,16 @@ use super::effects::Value;
 use super::requests::{Purpose, ACQUIRES, ANY};
 use super::{Broken, Core};
 use crate::errors::{Error, Kind, LostReason};
+use crate::holders::{Holder, Inspection};
 use crate::wire::constants_gen::{
     error, DROP_LEASE_OVER, DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG, ERROR_NOT_SERVING,
-    OP_CANCEL, OP_EXTEND, OP_PING, OP_RELEASE, REPLY_CANCELLED, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED,
-    REPLY_GRANTED, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED, REPLY_TIMED_OUT, WAIT_MS_TRY,
+    ERROR_UPGRADE_PENDING, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING, OP_RELEASE, REPLY_CANCELLED, REPLY_DROPPED,
+    REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING,
+    REPLY_RELEASED, REPLY_TIMED_OUT, WAIT_MS_TRY,
 };
-use crate::wire::replies::{check_drop_reason, Reply};
+use crate::wire::replies::{check_drop_reason, parse_holders, Reply};
+use crate::wire::SHARING_VERSION;
+use std::time::Duration;
 
 impl Core {
     /// Processes one reply and returns whether the client must reconnect. Fails if the reply
@@ -49,6 +53,7 @@ impl Core {
                 let key = self.answered(reply.id, &[OP_PING])?;
                 self.settle(key, Ok(Value::Nothing));
             }
+            REPLY_HOLDERS => self.read_holders(reply)?,
             REPLY_ERROR => return self.read_error(reply, now_ns),
             op => return Err(Broken::new(format!("unexpected frame {} after the handshake", char::from(op)))),
         }
@@ -105,6 +110,18 @@ impl Core {
         Ok(())
     }
 
+    fn read_holders(&mut self, reply: &Reply<'_>) -> Result<(), Broken> {
+        let inspection = Inspection {
+            holders: parse_holders(reply.tail)?.iter().map(Holder::new).collect(),
+            holder_count: reply.holders as usize,
+            waiter_count: reply.waiters as usize,
+            paused_for: Duration::from_millis(u64::from(reply.ms)),
+        };
+        let key = self.answered(reply.id, &[OP_INSPECT])?;
+        self.settle(key, Ok(Value::Inspection(Box::new(inspection))));
+        Ok(())
+    }
+
     fn read_error(&mut self, reply: &Reply<'_>, now_ns: i64) -> Result<bool, Broken> {
         let kind = match reply.code {
             ERROR_NOT_SERVING => {
@@ -113,6 +130,7 @@ impl Core {
             }
             ERROR_BAD_FRAME => Kind::Protocol,
             ERROR_LEASE_TOO_LONG => Kind::InvalidArgument,
+            ERROR_UPGRADE_PENDING if self.link.version >= SHARING_VERSION => Kind::InvalidArgument,
             ERROR_FORBIDDEN => Kind::Auth,
             code => {
                 let name = error(code).map_or("", |row| row.0);

@@ -1,5 +1,6 @@
 //! Tracks requests until they are answered.
 
+use super::arguments::EXCLUSIVE;
 use super::deadlines::{Alarm, NEVER};
 use super::effects::{Call, Effect, Outcome, Value};
 use super::slab::Key;
@@ -7,15 +8,17 @@ use super::tickets::TicketKey;
 use super::{Broken, Core};
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    OP_ACQUIRE, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_PING, OP_RELEASE, WAIT_MS_FOREVER,
+    OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING, OP_RELEASE,
+    WAIT_MS_FOREVER,
 };
 use std::sync::Arc;
 
 pub(crate) const NS_PER_MS: i64 = 1_000_000;
 pub(crate) const NS_PER_S: i64 = 1_000_000_000;
 
-pub(crate) const ACQUIRES: &[u8] = &[OP_ACQUIRE, OP_ACQUIRE_SET];
-pub(crate) const ANY: &[u8] = &[OP_ACQUIRE, OP_ACQUIRE_SET, OP_RELEASE, OP_EXTEND, OP_CANCEL, OP_PING];
+pub(crate) const ACQUIRES: &[u8] = &[OP_ACQUIRE, OP_ACQUIRE_SET, OP_ACQUIRE_LIMITED];
+pub(crate) const ANY: &[u8] =
+    &[OP_ACQUIRE, OP_ACQUIRE_SET, OP_RELEASE, OP_EXTEND, OP_CANCEL, OP_PING, OP_ACQUIRE_LIMITED, OP_INSPECT];
 
 /// The purpose of an extend request, which determines how its reply is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,7 @@ pub(crate) struct Request {
     pub(crate) shown_keys: Arc<[Vec<u8>]>,
     pub(crate) wait_ms: u32,
     pub(crate) lease_ms: u32,
+    pub(crate) limit: u16,
     pub(crate) auto_extend: bool,
     pub(crate) ticket: Option<TicketKey>,
     /// For an adopt request, the ticket's token.
@@ -70,7 +74,7 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn new(op: u8, call: Option<Call>, now_ns: i64) -> Self {
-        let no_keys: Arc<[Vec<u8>]> = Arc::new([]);
+        let no_keys: Arc<[Vec<u8>]> = Arc::default();
         Self {
             alarm: Alarm::default(),
             op,
@@ -90,6 +94,7 @@ impl Request {
             shown_keys: no_keys,
             wait_ms: WAIT_MS_FOREVER,
             lease_ms: 0,
+            limit: EXCLUSIVE,
             auto_extend: false,
             ticket: None,
             token: 0,

@@ -12,7 +12,8 @@ use crate::events::Event;
 use crate::wire::constants_gen::{
     CLIENT_EXPIRY_MARGIN_PER_MILLE, CLIENT_EXTEND_DIVISOR, CLIENT_LONG_WAIT_DIVISOR, LEASE_MS_MIN,
 };
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use tracing::Level;
 
@@ -179,7 +180,7 @@ impl Core {
         ticket.uses += 1;
         self.held.insert(ticket.token, key);
         for wire_key in ticket.keys.iter() {
-            self.held_keys.insert(wire_key.clone(), ticket.token);
+            self.held_keys.add(wire_key, ticket.token);
         }
     }
 
@@ -316,6 +317,12 @@ impl Core {
         self.send_extend(key, lease_ms, purpose, now_ns);
     }
 
+    /// Returns whether one ticket has held `wire_key` since `since_ns`.
+    pub(super) fn has_held_since(&self, wire_key: &Vec<u8>, since_ns: i64) -> bool {
+        let mut tickets = self.held_keys.candidates(wire_key).filter_map(|token| self.held.get(&token));
+        tickets.any(|&key| self.tickets[key].granted_ns <= since_ns && self.tickets[key].keys.contains(wire_key))
+    }
+
     // Lost tickets.
 
     /// Handles a notification from the server that a ticket has expired or was released by someone
@@ -372,9 +379,7 @@ impl Core {
         self.deadlines.clear(&mut ticket.alarm);
         let (token, waiting) = (ticket.token, ticket.waiting_for_loss.clone());
         for wire_key in ticket.keys.iter() {
-            if self.held_keys.get(wire_key) == Some(&token) {
-                self.held_keys.remove(wire_key);
-            }
+            self.held_keys.remove(wire_key, token);
         }
         if state == State::Lost {
             self.effects.push(Effect::Lost(waiting, self.lost_error(key)));
@@ -390,6 +395,29 @@ impl Core {
         for forgotten in self.expired.add(ticket.token, key, ticket.expires_ns) {
             self.let_go(forgotten);
         }
+    }
+}
+
+/// An index of the held tickets by key. It stores hashes, which saves a copy of each key.
+#[derive(Default)]
+pub(crate) struct HeldKeys {
+    hasher: RandomState,
+    hashes_and_tokens: BTreeSet<(u64, u64)>,
+}
+
+impl HeldKeys {
+    fn add(&mut self, key: &[u8], token: u64) {
+        self.hashes_and_tokens.insert((self.hasher.hash_one(key), token));
+    }
+
+    fn remove(&mut self, key: &[u8], token: u64) {
+        self.hashes_and_tokens.remove(&(self.hasher.hash_one(key), token));
+    }
+
+    /// Returns the tokens of the tickets that hold this key, or another with the same hash.
+    fn candidates(&self, key: &[u8]) -> impl Iterator<Item = u64> + '_ {
+        let hash = self.hasher.hash_one(key);
+        self.hashes_and_tokens.range((hash, 0)..=(hash, u64::MAX)).map(|&(_, token)| token)
     }
 }
 

@@ -1,11 +1,11 @@
 //! The client's parser for server frames.
 
 use super::constants_gen::{
-    error, server_body_bytes, DROP_LEASE_OVER, DROP_OTHER_CLIENT, FINGERPRINT_BYTES, HEADER_BYTES, KEEPALIVE_S_MAX,
-    KEEPALIVE_S_MIN, PROOF_BYTES, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_LEADER,
-    REPLY_WELCOME, ROLE_UNKNOWN,
+    error, server_body_bytes, DROP_LEASE_OVER, DROP_OTHER_CLIENT, FINGERPRINT_BYTES, HEADER_BYTES, INSPECT_HOLDERS_MAX,
+    KEEPALIVE_S_MAX, KEEPALIVE_S_MIN, LABEL_BYTES_MAX, PROOF_BYTES, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED,
+    REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER, REPLY_WELCOME, ROLE_UNKNOWN,
 };
-use super::{malformed, Malformed};
+use super::{label_text, malformed, Malformed};
 
 /// A frame from the server. `op` determines which fields are meaningful.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -16,15 +16,18 @@ pub struct Reply<'a> {
     /// The token of a granted or dropped ticket.
     pub token: u64,
     /// A duration in milliseconds. In a "granted" reply, it is the time spent waiting. In an
-    /// "extended" reply, it is the length of the lease.
+    /// "extended" reply, it is the length of the lease. In a "holders" reply, it is how long grants
+    /// stay paused.
     pub ms: u32,
+    pub holders: u32,
+    pub waiters: u32,
     /// Depending on the frame type, this is the error code, the server's role or the reason a
     /// ticket was dropped.
     pub code: u8,
     pub keepalive_s: u16,
     pub fingerprint: &'a [u8],
     pub proof: &'a [u8],
-    /// The leader's address or an error message, depending on the frame type.
+    /// The leader's address, an error message or a list of holders, depending on the frame type.
     pub tail: &'a [u8],
 }
 
@@ -76,9 +79,52 @@ impl<'a> Reply<'a> {
             REPLY_ERROR => Self { id: u64_at(body, 0), code: body[8], tail: &body[9..], ..none },
             REPLY_GRANTED => Self { id: u64_at(body, 0), token: u64_at(body, 8), ms: u32_at(body, 16), ..none },
             REPLY_EXTENDED => Self { id: u64_at(body, 0), ms: u32_at(body, 8), ..none },
+            REPLY_HOLDERS => Self {
+                id: u64_at(body, 0),
+                holders: u32_at(body, 8),
+                waiters: u32_at(body, 12),
+                ms: u32_at(body, 16),
+                tail: &body[20..],
+                ..none
+            },
             _ => Self { id: u64_at(body, 0), ..none },
         }
     }
+}
+
+/// One entry in the list that ends a `holders` frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HolderEntry<'a> {
+    pub token: u64,
+    pub limit: u16,
+    pub remaining_ms: u32,
+    pub label: &'a str,
+}
+
+/// Parses and validates the list that ends a `holders` frame.
+pub fn parse_holders(mut tail: &[u8]) -> Result<Vec<HolderEntry<'_>>, Malformed> {
+    let wrong = |why: &str| malformed("body", format!("the list of holders {why}"));
+    let mut entries = Vec::new();
+    while !tail.is_empty() {
+        if entries.len() == INSPECT_HOLDERS_MAX {
+            return Err(wrong("is too long"));
+        }
+        let (fixed, rest) = tail.split_at_checked(15).ok_or_else(|| wrong("is cut off"))?;
+        let (label, rest) = rest.split_at_checked(usize::from(fixed[14])).ok_or_else(|| wrong("is cut off"))?;
+        let label = label_text(label).filter(|label| label.len() <= LABEL_BYTES_MAX);
+        let entry = HolderEntry {
+            token: u64_at(fixed, 0),
+            limit: u16_at(fixed, 8),
+            remaining_ms: u32_at(fixed, 10),
+            label: label.ok_or_else(|| wrong("has an invalid label"))?,
+        };
+        if entry.limit == 0 {
+            return Err(wrong("has a limit of 0"));
+        }
+        entries.push(entry);
+        tail = rest;
+    }
+    Ok(entries)
 }
 
 /// Rejects an unknown role or an out-of-range `keepalive_s`.
@@ -93,7 +139,7 @@ pub fn check_welcome(role: u8, keepalive_s: u16) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// Rejects a `dropped` frame's reason code if it is not defined in protocol version 4.
+/// Rejects a `dropped` frame's reason code if the protocol does not define it.
 pub fn check_drop_reason(reason: u8) -> Result<(), Malformed> {
     if (DROP_LEASE_OVER..=DROP_OTHER_CLIENT).contains(&reason) {
         return Ok(());
@@ -101,7 +147,7 @@ pub fn check_drop_reason(reason: u8) -> Result<(), Malformed> {
     Err(malformed("body", format!("reason {reason} is unknown")))
 }
 
-/// Rejects an error code that is not defined in protocol version 4.
+/// Rejects an error code that the protocol does not define.
 pub fn check_error_code(code: u8) -> Result<(), Malformed> {
     match error(code) {
         Some(_) => Ok(()),

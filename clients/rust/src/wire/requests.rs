@@ -1,6 +1,8 @@
 //! Builds the frames that a client sends, each in a single buffer.
 
-use super::constants_gen::{HEADER_BYTES, OP_ACQUIRE, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_PING, OP_RELEASE};
+use super::constants_gen::{
+    HEADER_BYTES, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING, OP_RELEASE,
+};
 
 /// Starts a frame by writing the header for a body of the given length.
 pub(crate) fn begin(op: u8, body: usize) -> Vec<u8> {
@@ -17,6 +19,18 @@ pub fn acquire(request_id: u64, wait_ms: u32, lease_ms: u32, key: &[u8]) -> Vec<
     frame.extend_from_slice(&request_id.to_be_bytes());
     frame.extend_from_slice(&wait_ms.to_be_bytes());
     frame.extend_from_slice(&lease_ms.to_be_bytes());
+    frame.extend_from_slice(key);
+    frame
+}
+
+/// Builds an acquire-limited (M) frame, which requests a single key that others may hold too.
+#[must_use]
+pub fn acquire_limited(request_id: u64, wait_ms: u32, lease_ms: u32, limit: u16, key: &[u8]) -> Vec<u8> {
+    let mut frame = begin(OP_ACQUIRE_LIMITED, 18 + key.len());
+    frame.extend_from_slice(&request_id.to_be_bytes());
+    frame.extend_from_slice(&wait_ms.to_be_bytes());
+    frame.extend_from_slice(&lease_ms.to_be_bytes());
+    frame.extend_from_slice(&limit.to_be_bytes());
     frame.extend_from_slice(key);
     frame
 }
@@ -65,6 +79,15 @@ pub fn extend(request_id: u64, token: u64, lease_ms: u32, key: &[u8]) -> Vec<u8>
     frame.extend_from_slice(&request_id.to_be_bytes());
     frame.extend_from_slice(&token.to_be_bytes());
     frame.extend_from_slice(&lease_ms.to_be_bytes());
+    frame.extend_from_slice(key);
+    frame
+}
+
+/// Builds an inspect (Q) frame, which asks who holds a key.
+#[must_use]
+pub fn inspect(request_id: u64, key: &[u8]) -> Vec<u8> {
+    let mut frame = begin(OP_INSPECT, 8 + key.len());
+    frame.extend_from_slice(&request_id.to_be_bytes());
     frame.extend_from_slice(key);
     frame
 }

@@ -103,7 +103,7 @@ fn arguments_are_checked_before_anything_is_sent() {
     let many: Vec<Vec<u8>> = (0..17u8).map(|byte| vec![byte]).collect();
     for keys in [vec![], vec![Vec::new()], vec![long], many] {
         let call = Call::default();
-        let command = Command::Acquire { keys, options: AcquireOptions::default() };
+        let command = Command::Acquire { keys, limit: EXCLUSIVE, options: AcquireOptions::default() };
         let error = rig.enter(|core, now| core.start(command, &call, now)).err().expect("a refusal");
         assert_eq!(error.kind(), Kind::InvalidArgument);
     }
@@ -124,8 +124,10 @@ fn hostile_bytes_end_the_connection_and_nothing_else() {
     };
     for _ in 0..3000 {
         let (mut rig, _) = Rig::hold(None);
+        rig.inspect("k");
+        rig.written();
         for _ in 0..8 {
-            let mut data: Vec<u8> = match draw(3) {
+            let mut data: Vec<u8> = match draw(4) {
                 0 => encode(
                     Sender::Server,
                     "granted",
@@ -142,14 +144,20 @@ fn hostile_bytes_end_the_connection_and_nothing_else() {
                     &[("request_id", Field::Number(draw(4) as u64)), ("lease_ms", Field::Number(draw(100_000) as u64))],
                 )
                 .expect("a frame"),
+                2 => {
+                    let mut frame = holders_frame(2, &vec![(3, "café;c/1".as_bytes()); draw(18)]);
+                    let at = draw(frame.len());
+                    frame[at] ^= draw(256) as u8;
+                    frame
+                }
                 _ => (0..draw(40)).map(|_| draw(256) as u8).collect(),
             };
-            if let Some(at) = data.len().checked_sub(1).map(|last| draw(last + 1)) {
+            if let Some(at) = data.len().checked_sub(1).map(|last| draw(2 * last + 1)) {
                 data.truncate(at + draw(2));
             }
             rig.receive(&data);
             rig.written();
-            assert!(rig.core.link.rest.len() <= 330, "one unfinished frame at most");
+            assert!(rig.core.link.rest.len() <= 1287, "one unfinished frame at most");
         }
     }
 }

@@ -3,10 +3,12 @@
 mod connecting;
 mod hostile;
 mod leaving;
+mod sharing;
 mod tickets;
 
-use super::arguments::AcquireOptions;
+use super::arguments::{AcquireOptions, EXCLUSIVE};
 use super::effects::{Call, Effect, Grant, Outcome, Value};
+use super::labels::Labels;
 use super::requests::{NS_PER_MS, NS_PER_S};
 use super::urls::{Endpoint, Target};
 use super::{Command, Core, Settings};
@@ -18,9 +20,23 @@ use ticketing_codec::{decode, encode, Sender, Value as Field};
 
 const SECRET: &[u8] = b"secret";
 
+/// Builds a `holders` frame, valid or not, for 20 holders, 3 waiters and a pause of 250 ms. Each
+/// listed holder has a limit and a label, and the tokens count from 1.
+fn holders_frame(request_id: u64, listed: &[(u16, &[u8])]) -> Vec<u8> {
+    let mut body = [&request_id.to_be_bytes()[..], &[20, 3, 250].map(u32::to_be_bytes).concat()].concat();
+    for (token, (limit, label)) in (1_u64..).zip(listed) {
+        body.extend(
+            [&token.to_be_bytes()[..], &limit.to_be_bytes(), &[0, 0, 0, 99, label.len() as u8], label].concat(),
+        );
+    }
+    [&b"Q"[..], &(body.len() as u16).to_be_bytes(), &body].concat()
+}
+
 struct Rig {
     core: Core,
     now: i64,
+    /// The highest protocol version that the scripted server offers.
+    version: u8,
     connects: Vec<(u64, Endpoint)>,
     /// The address of the latest attempt, if its name was resolved.
     address: Option<std::net::SocketAddr>,
@@ -41,7 +57,7 @@ impl Rig {
             endpoints,
             client_id: 42,
             seed: *b"0123456789abcdef",
-            label: b"test;rust/0".to_vec(),
+            labels: Labels::from_name("test"),
             secret: SECRET.to_vec(),
             fingerprint: None,
             key_prefix: Vec::new(),
@@ -54,6 +70,7 @@ impl Rig {
         let mut rig = Self {
             core: Core::new(settings),
             now: 1000 * NS_PER_S,
+            version: 5,
             connects: Vec::new(),
             address: None,
             disconnects: Vec::new(),
@@ -151,10 +168,10 @@ impl Rig {
     fn welcome(&mut self, role: u8, leader: &[u8]) {
         let serial = self.serial();
         self.enter(|core, now| core.connected(serial, now));
-        let greeting = [&b"TICKET\x04\x04\x00\xff"[..], &[7; 16]].concat();
+        let greeting = [&b"TICKET"[..], &[4, self.version, 0, 0xff], &[7; 16]].concat();
         self.receive(&greeting);
         let hello = self.written();
-        assert!(hello[0].starts_with("hello version=4 client_id=42"), "{hello:?}");
+        assert!(hello[0].starts_with(&format!("hello version={} client_id=42", self.version.min(5))), "{hello:?}");
         let welcome = Welcome { role, keepalive_s: 5, fingerprint: &[0; 32], leader };
         let proof = welcome.proof(SECRET, &greeting, &self.core.link.nonce);
         let fields = [
@@ -192,7 +209,16 @@ impl Rig {
 
     fn acquire(&mut self, key: &str, lease_ms: Option<u32>, wait_ms: Option<u32>) -> Call {
         let options = AcquireOptions { lease_ms, wait_ms, auto_extend: None };
-        self.start(Command::Acquire { keys: vec![key.into()], options }).0
+        self.start(Command::Acquire { keys: vec![key.into()], limit: EXCLUSIVE, options }).0
+    }
+
+    fn share(&mut self, key: &str, limit: u16) -> Call {
+        let options = AcquireOptions { lease_ms: Some(60_000), ..AcquireOptions::default() };
+        self.start(Command::Acquire { keys: vec![key.into()], limit, options }).0
+    }
+
+    fn inspect(&mut self, key: &str) -> Call {
+        self.start(Command::Inspect { key: key.into() }).0
     }
 
     fn outcome(&mut self, call: &Call) -> Option<Outcome> {

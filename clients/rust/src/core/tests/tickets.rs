@@ -107,7 +107,7 @@ fn an_abandoned_acquire_is_cancelled_if_it_was_sent() {
     let mut rig = Rig::ready();
     let options = AcquireOptions::default();
     for sent in [false, true] {
-        let (_, request) = rig.start(Command::Acquire { keys: vec![b"k".to_vec()], options });
+        let (_, request) = rig.start(Command::Acquire { keys: vec![b"k".to_vec()], limit: EXCLUSIVE, options });
         if sent {
             rig.written();
         }
@@ -125,7 +125,8 @@ fn an_abandoned_acquire_is_cancelled_if_it_was_sent() {
 #[test]
 fn a_grant_that_its_caller_does_not_see_is_released() {
     let mut rig = Rig::ready();
-    let (call, request) = rig.start(Command::Acquire { keys: vec![b"k".to_vec()], options: AcquireOptions::default() });
+    let (call, request) =
+        rig.start(Command::Acquire { keys: vec![b"k".to_vec()], limit: EXCLUSIVE, options: AcquireOptions::default() });
     rig.written();
     rig.reply("granted", &[("request_id", 1), ("token", 9), ("waited_ms", 0)]);
     let outcome = rig.outcome(&call);
