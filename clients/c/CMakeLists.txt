@@ -42,7 +42,7 @@ endif()
 
 install(TARGETS ticketing EXPORT ticketing ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}
         LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
-install(FILES include/ticketing.h include/ticketing.hpp DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
+install(DIRECTORY include/ DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(FILES LICENSE README.md CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(EXPORT ticketing NAMESPACE ticketing:: FILE ticketingTargets.cmake
         DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/ticketing)

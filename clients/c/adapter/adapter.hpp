@@ -51,6 +51,7 @@ std::string hex(const std::string &bytes);
 Answer failed(const std::string &why);
 Answer err(const std::string &kind, const std::string &text = "");
 Answer judge(ticketing_status status, const ticketing_error &error);
+Answer describe(const ticketing::Inspection &found);
 
 // A harness command that is still running, in either the foreground or the background.
 class Call

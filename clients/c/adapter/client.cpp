@@ -71,6 +71,11 @@ ticketing::AcquireOptions acquire_options(const Fields &fields)
     options.wait_timeout = duration(fields, "wait");
     if (fields.has("auto_extend"))
         options.auto_extend = fields.number("auto_extend") == 1;
+    if (fields.text("limit").find_first_not_of("-0123456789") != std::string::npos)
+        throw ticketing::Error(TICKETING_INVALID_ARGUMENT, "the type of a limit is an integer");
+    if (fields.has("limit"))
+        options.limit = fields.signed_number("limit");
+    options.shared = fields.number("shared") == 1;
     return options;
 }
 
@@ -158,11 +163,14 @@ static void conclude(const CallPointer &call)
     ticketing_ticket *ticket = nullptr;
     ticketing_error error = {};
     ticketing_status status = ticketing_call_wait(call->native, 0, &ticket, &error);
+    std::optional<Answer> inspected;
+    if (const ticketing_inspection *found = ticketing_call_inspection(call->native))
+        inspected = describe(ticketing::Inspection::from_native(*found));
     {
         std::lock_guard<std::mutex> guard(call->lock);
         ticketing_call_free(std::exchange(call->native, nullptr));
     }
-    call->end(call->finish ? call->finish(status, ticket, error) : judge(status, error));
+    call->end(inspected ? *inspected : call->finish ? call->finish(status, ticket, error) : judge(status, error));
 }
 
 void Client::watch(const CallPointer &call)

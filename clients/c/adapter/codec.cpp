@@ -36,8 +36,9 @@ Answer encode_hello(const Fields &fields)
 
 Answer encode(const Fields &fields)
 {
-    static const std::map<std::string, std::uint8_t> ops = {{"acquire", 'A'}, {"acquire_set", 'S'}, {"release", 'R'},
-                                                            {"extend", 'X'},  {"cancel", 'C'},      {"ping", 'P'}};
+    static const std::map<std::string, std::uint8_t> ops = {{"acquire", 'A'}, {"acquire_set", 'S'},    {"release", 'R'},
+                                                            {"extend", 'X'},  {"cancel", 'C'},         {"ping", 'P'},
+                                                            {"inspect", 'Q'}, {"acquire_limited", 'M'}};
     if (fields.text("dir") != "client")
         return {"unsupported", ""};
     if (fields.text("frame") == "hello")
@@ -53,7 +54,8 @@ Answer encode(const Fields &fields)
                                  static_cast<std::uint32_t>(fields.number("wait_ms")),
                                  static_cast<std::uint32_t>(fields.number("lease_ms")),
                                  keys.data(),
-                                 keys.size()};
+                                 keys.size(),
+                                 static_cast<std::uint16_t>(fields.number("limit"))};
     std::uint8_t frame[TK_REQUEST_BYTES_MAX];
     std::size_t size = tk_request_frame(&request, frame);
     return Answer().with_bytes("wire", string_of(frame, size));
@@ -106,6 +108,14 @@ Answer describe(const tk_reply &reply)
             .with("request_id", reply.id)
             .with("code", reply.code)
             .with_bytes("text", tail);
+    case TICKETING_REPLY_HOLDERS:
+        return Answer()
+            .with("frame", "holders")
+            .with("request_id", reply.id)
+            .with("holders", reply.holders)
+            .with("waiters", reply.waiters)
+            .with("paused_ms", reply.ms)
+            .with_bytes("oldest", tail);
     case TICKETING_REPLY_PING:
         return Answer().with("frame", "ping").with("echo", reply.id);
     }

@@ -1,6 +1,6 @@
 #include "adapter.hpp"
+#include "process.hpp"
 
-#include <dirent.h>
 #include <fstream>
 #include <future>
 #include <iostream>
@@ -24,26 +24,11 @@ const char features[] = "async,sync,detach,async:cancel,async:cancel_after,sync:
 struct BodyFailed : std::exception {
 };
 
-// Waits until the given thread blocks or exits. This ensures that client calls start in the order
-// in which the harness requested them.
-void wait_until_blocked(long thread_id)
-{
-    const std::string path = "/proc/self/task/" + std::to_string(thread_id) + "/stat";
-    const auto deadline = steady_clock::now() + milliseconds(1000);
-    for (int seen = 0; seen < 2 && steady_clock::now() < deadline;) {
-        std::string stat;
-        std::getline(std::ifstream(path), stat);
-        std::size_t name_end = stat.rfind(')');
-        seen = name_end == std::string::npos || stat.compare(name_end, 3, ") S") == 0 ? seen + 1 : 0;
-        std::this_thread::sleep_for(std::chrono::microseconds(200));
-    }
-}
-
 std::map<std::string, std::string> verbs = {
     {"open", "api url secret client_id seed label name key_prefix lease_ms wait_ms connect_for_ms reply_timeout_ms"
              " lazy release_on_close fingerprint tls_ca tls_cert tls_key tls_server_name"},
-    {"acquire", "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text"},
-    {"scope", "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text hold_ms raise"},
+    {"acquire", "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text"},
+    {"scope", "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text hold_ms raise"},
     {"contend", "key lease_ms times file"},
     {"adopt", "reference lease_ms lease_ns auto_extend"},
     {"release", "ticket"},
@@ -53,28 +38,11 @@ std::map<std::string, std::string> verbs = {
     {"wait_lost", "ticket timeout_ms"},
     {"forget", "ticket keep"},
     {"fork", "key ticket"},
+    {"inspect", "key text"},
     {"ping", ""},
     {"close", ""},
     {"events", ""},
 };
-
-// Counts this process's threads and sockets.
-std::vector<int> counts()
-{
-    std::vector<int> found = {0, 0};
-    const char *const folders[] = {"/proc/self/task", "/proc/self/fd"};
-    for (int i = 0; i < 2; i++) {
-        DIR *folder = opendir(folders[i]);
-        while (dirent *entry = readdir(folder)) {
-            char to[64] = "";
-            std::string path = std::string(folders[i]) + "/" + entry->d_name;
-            bool is_socket = readlink(path.c_str(), to, sizeof to - 1) > 0 && std::string(to).rfind("socket:", 0) == 0;
-            found[i] += i == 0 ? entry->d_name[0] != '.' : is_socket;
-        }
-        closedir(folder);
-    }
-    return found;
-}
 
 void count_in_file(const std::string &path, std::uint64_t token)
 {
@@ -171,13 +139,12 @@ Answer Adapter::open(const Fields &fields)
 ticketing::Ticket Adapter::acquire(const Fields &fields)
 {
     ticketing::Client &client = this->client(fields)->cpp();
-    std::vector<std::string> keys = fields.list(fields.has("keys") ? "keys" : "key");
-    if (keys.empty() && fields.has("key"))
-        keys.push_back("");
+    ticketing::AcquireOptions options = acquire_options(fields);
     if (fields.number("try") == 0)
-        return fields.has("keys") ? client.acquire_set(keys, acquire_options(fields))
-                                  : client.acquire(keys.front(), acquire_options(fields));
-    auto found = client.try_acquire_set(keys, acquire_options(fields));
+        return fields.has("keys") ? client.acquire_set(fields.list("keys"), options)
+                                  : client.acquire(fields.text("key"), options);
+    auto found = fields.has("keys") ? client.try_acquire_set(fields.list("keys"), options)
+                                    : client.try_acquire(fields.text("key"), options);
     if (!found)
         throw ticketing::Error(TICKETING_HELD, "held");
     return std::move(*found);
@@ -186,24 +153,23 @@ ticketing::Ticket Adapter::acquire(const Fields &fields)
 Answer Adapter::scope(const Fields &fields)
 {
     ticketing::AcquireOptions options = acquire_options(fields);
-    std::vector<std::string> keys = fields.list(fields.has("keys") ? "keys" : "key");
+    ticketing::Client &client = this->client(fields)->cpp();
     bool has_ended = false;
     if (fields.number("try"))
         options.wait_timeout = std::chrono::nanoseconds(0);
+    auto body = [&](ticketing::Ticket &ticket) {
+        Ticket shared(&ticket, [](ticketing::Ticket *) {}); // The scope owns it.
+        keep(fields, shared);
+        std::this_thread::sleep_for(milliseconds(fields.number("hold_ms")));
+        has_ended = true;
+        std::lock_guard<std::mutex> guard(lock_);
+        tickets_.erase(fields.text("as", "t"));
+        if (fields.number("raise"))
+            throw BodyFailed();
+    };
     try {
-        client(fields)->cpp().with_set(
-            keys,
-            [&](ticketing::Ticket &ticket) {
-                Ticket shared(&ticket, [](ticketing::Ticket *) {}); // The scope owns it.
-                keep(fields, shared);
-                std::this_thread::sleep_for(milliseconds(fields.number("hold_ms")));
-                has_ended = true;
-                std::lock_guard<std::mutex> guard(lock_);
-                tickets_.erase(fields.text("as", "t"));
-                if (fields.number("raise"))
-                    throw BodyFailed();
-            },
-            options);
+        fields.has("keys") ? client.with_set(fields.list("keys"), body, options)
+                           : client.with_ticket(fields.text("key"), body, options);
     } catch (const ticketing::Error &error) {
         Answer answer = err(error.kind(), error.what());
         return has_ended ? answer.with("body", "done") : answer;
@@ -279,6 +245,8 @@ Answer Adapter::blocking(const std::string &verb, const Fields &fields)
         return contend(fields);
     if (verb == "fork")
         return fork_child(fields);
+    if (verb == "inspect")
+        return describe(client(fields)->cpp().inspect(fields.text("key")));
     if (verb == "events")
         return Answer().with("events", client(fields)->events());
     if (verb == "ping" || verb == "close") {
@@ -310,14 +278,26 @@ Answer Adapter::blocking(const std::string &verb, const Fields &fields)
 ticketing_status Adapter::begin(const std::string &verb, const Fields &fields, Client &client, Call &call,
                                 ticketing_error &error)
 {
-    ticketing_acquire_options options = acquire_options(fields).native();
+    ticketing::AcquireOptions wanted = acquire_options(fields);
+    const std::string key = fields.text("key");
+    if (fields.number("try"))
+        wanted.wait_timeout = std::chrono::nanoseconds(0);
+    // No C function takes a limit with a set, or with shared. For those, native() throws.
+    if (fields.has("key") && wanted.limit.has_value() != wanted.shared) {
+        std::int64_t limit = std::exchange(wanted.limit, std::nullopt).value_or(TICKETING_SHARED);
+        wanted.shared = false;
+        ticketing_acquire_options options = wanted.native();
+        return ticketing_begin_acquire_limited(client.native(), {key.data(), key.size()}, limit, &options, &call.native,
+                                               &error);
+    }
+    ticketing_acquire_options options = wanted.native();
+    if (verb == "inspect")
+        return ticketing_begin_inspect(client.native(), {key.data(), key.size()}, &call.native, &error);
     if (verb == "acquire") {
         std::vector<std::string> given = fields.list(fields.has("keys") ? "keys" : "key");
         std::vector<ticketing_key> keys;
-        for (const std::string &key : given)
-            keys.push_back({key.data(), key.size()});
-        if (fields.number("try"))
-            options.wait_ms = 0;
+        for (const std::string &one : given)
+            keys.push_back({one.data(), one.size()});
         return ticketing_begin_acquire(client.native(), keys.data(), keys.size(), &options, &call.native, &error);
     }
     if (verb == "adopt")
@@ -370,9 +350,10 @@ void Adapter::start_async(const std::string &verb, const Fields &fields, const C
         return judge(status, error);
     };
     ticketing_error error;
-    ticketing_status status = begin(verb, fields, *client, *call, error);
-    if (status != TICKETING_OK) {
-        call->end(judge(status, error));
+    try {
+        ticketing::detail::check(begin(verb, fields, *client, *call, error), error);
+    } catch (const ticketing::Error &refusal) {
+        call->end(err(refusal.kind(), refusal.what()));
         return;
     }
     if (verb == "wait_lost")
@@ -388,7 +369,8 @@ bool Adapter::is_async(const std::string &verb, const Fields &fields)
         return fields.text("api") == "async";
     if (verb == "release" || verb == "extend" || verb == "wait_lost")
         return find(owners_, fields.text("ticket", "t"))->is_async;
-    return (verb == "acquire" || verb == "adopt" || verb == "ping" || verb == "close" || verb == "scope") &&
+    return (verb == "acquire" || verb == "adopt" || verb == "ping" || verb == "close" || verb == "scope" ||
+            verb == "inspect") &&
            client(fields)->is_async;
 }
 

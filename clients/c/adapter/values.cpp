@@ -102,3 +102,25 @@ Answer judge(ticketing_status status, const ticketing_error &error)
 {
     return status == TICKETING_OK ? Answer() : err(ticketing_status_name(status), error.text);
 }
+
+Answer describe(const ticketing::Inspection &found)
+{
+    std::string tokens, limits, remaining, labels, names;
+    for (const ticketing::Holder &holder : found.holders) {
+        const std::string comma = tokens.empty() ? "" : ",";
+        tokens += comma + std::to_string(holder.token);
+        limits += comma + std::to_string(holder.limit.value_or(65535));
+        remaining += comma + std::to_string(holder.remaining.count());
+        labels += comma + hex(holder.label);
+        names += comma + hex(holder.name);
+    }
+    return Answer()
+        .with("holders", found.holder_count)
+        .with("waiters", found.waiter_count)
+        .with("paused_ms", static_cast<std::uint64_t>(found.paused_for.count()))
+        .with("tokens", tokens)
+        .with("limits", limits)
+        .with("remaining_ms", remaining)
+        .with("labels", labels)
+        .with("names", names);
+}

@@ -5,195 +5,14 @@
 #ifndef TICKETING_HPP
 #define TICKETING_HPP
 
-#include "ticketing.h"
+#include "ticketing_types.hpp"
 
-#include <chrono>
 #include <cmath>
-#include <functional>
-#include <memory>
-#include <optional>
-#include <stdexcept>
-#include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
-#include <vector>
 
 namespace ticketing
 {
-
-/** The exception thrown when a call fails. */
-class Error : public std::runtime_error
-{
-  public:
-    /** Wraps an error from the C library. */
-    explicit Error(const ticketing_error &error)
-        : std::runtime_error(error.text), status_(error.status), reason_(error.reason), cause_(error.system_error)
-    {
-    }
-
-    /** Creates an error that originates in the C++ wrapper. */
-    Error(ticketing_status status, const std::string &text)
-        : std::runtime_error(text), status_(status), reason_(TICKETING_LOST_NO_REASON), cause_(0)
-    {
-    }
-
-    /** Returns the error's status code. */
-    ticketing_status status() const noexcept { return status_; }
-
-    /** Returns the status name, which is the same in all Ticketing clients. */
-    const char *kind() const noexcept { return ticketing_status_name(status_); }
-
-    /** Returns true if the wait timed out or a try-acquire found the key already held. */
-    bool is_timeout() const noexcept { return status_ == TICKETING_TIMEOUT || status_ == TICKETING_HELD; }
-
-    /** Why a ticket was lost. */
-    ticketing_lost_reason reason() const noexcept { return reason_; }
-
-    /** Returns the underlying system error, if any. */
-    std::error_code cause() const noexcept { return {cause_, std::generic_category()}; }
-
-  private:
-    ticketing_status status_;
-    ticketing_lost_reason reason_;
-    int cause_;
-};
-
-/** Implementation details. Not part of the public API. */
-namespace detail
-{
-
-/** Converts a duration to whole milliseconds, rounding up. Negative durations become -1. */
-inline std::int64_t whole_ms(std::chrono::nanoseconds duration)
-{
-    using std::chrono::milliseconds;
-    return duration.count() < 0 ? -1 : std::chrono::ceil<milliseconds>(duration).count();
-}
-
-/** Throws Error unless the status is TICKETING_OK. */
-inline void check(ticketing_status status, const ticketing_error &error)
-{
-    if (status != TICKETING_OK)
-        throw Error(error);
-}
-
-/** Converts an optional string to the NUL-terminated form that the C library expects. */
-inline const char *text(const std::optional<std::string> &given, const char *name)
-{
-    if (!given)
-        return nullptr;
-    if (given->find('\0') != std::string::npos)
-        throw Error(TICKETING_INVALID_ARGUMENT, std::string(name) + " contains a NUL");
-    return given->c_str();
-}
-
-/** Throws Error if a canceller was given to something other than an acquire call. */
-inline void refuse_canceller(const void *canceller)
-{
-    if (canceller)
-        throw Error(TICKETING_INVALID_ARGUMENT, "only the options of a single acquire call can have a canceller");
-}
-
-} // namespace detail
-
-/**
- * Cancels acquire calls from another thread or a signal handler. Pass its address in
- * AcquireOptions::canceller.
- */
-class Canceller
-{
-  public:
-    /** Takes ownership of a canceller from the C library. See Client::canceller(). */
-    explicit Canceller(ticketing_canceller *canceller) noexcept : canceller_(canceller) {}
-
-    /** Cancels all present and future calls that use this canceller. Safe in a signal handler. */
-    void cancel() const noexcept { ticketing_cancel(get()); }
-
-    /** Returns the underlying C canceller. This object retains ownership. */
-    ticketing_canceller *get() const noexcept { return canceller_.get(); }
-
-  private:
-    struct Free {
-        void operator()(ticketing_canceller *canceller) const noexcept { ticketing_canceller_free(canceller); }
-    };
-    std::unique_ptr<ticketing_canceller, Free> canceller_;
-};
-
-/** Options for acquiring a key. Unset fields use the client's defaults. */
-struct AcquireOptions {
-    /** How long the ticket lasts unless it is extended. */
-    std::optional<std::chrono::nanoseconds> lease{};
-    /** How long to wait for the key. If zero, the call does not wait. Unlimited by default. */
-    std::optional<std::chrono::nanoseconds> wait_timeout{};
-    /**
-     * Whether to renew the lease automatically. Leases are renewed only while your program is
-     * inside a library function, such as Client::run().
-     */
-    std::optional<bool> auto_extend{};
-    /** Makes an acquire call throw TICKETING_CANCELLED once it is cancelled. Must outlive the call. */
-    const Canceller *canceller = nullptr;
-
-    /** Converts the options to the C library's struct. */
-    ticketing_acquire_options native() const
-    {
-        ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS;
-        if (lease)
-            options.lease_ms = detail::whole_ms(*lease);
-        if (wait_timeout)
-            options.wait_ms =
-                *wait_timeout == wait_timeout->max() ? TICKETING_FOREVER : detail::whole_ms(*wait_timeout);
-        if (auto_extend)
-            options.auto_extend = *auto_extend;
-        return options;
-    }
-};
-
-/** Client options. See ticketing_options for details of each field. */
-struct Options {
-    /** The secret shared by the clients and the server. */
-    std::optional<std::string> secret{};
-    /** This client's name in the server's logs. */
-    std::optional<std::string> name{};
-    /** A prefix added to every key sent to the server. */
-    std::optional<std::string> key_prefix{};
-    /** The default options for every acquire call. */
-    AcquireOptions acquire{};
-    /** How long to keep retrying the initial connection. */
-    std::chrono::nanoseconds connect_for{0};
-    /** How long a try-acquire, extend, release, adopt or ping call waits for a reply. */
-    std::chrono::nanoseconds reply_timeout{std::chrono::seconds(10)};
-    /** Whether closing the client releases held tickets and cancels pending acquire requests. */
-    bool release_on_close = true;
-    /** Pins the client to the cluster with this 32-byte fingerprint. */
-    std::optional<std::vector<unsigned char>> fingerprint{};
-    /** The path to a PEM file of trusted CA certificates. */
-    std::optional<std::string> tls_ca{};
-    /** The path to the client certificate (PEM). */
-    std::optional<std::string> tls_cert{};
-    /** The path to the certificate's private key. */
-    std::optional<std::string> tls_key{};
-    /** The name expected in the server's certificate, if it differs from the host in the URL. */
-    std::optional<std::string> tls_server_name{};
-    /**
-     * The callback that receives events. It runs during your calls to the library. Its exceptions
-     * are logged and ignored.
-     */
-    std::function<void(const ticketing_event &)> on_event{};
-    /**
-     * The callback that receives log lines. It runs during your calls to the library. Its exceptions
-     * are ignored.
-     */
-    std::function<void(ticketing_log_level, const char *)> on_log{};
-    /** A fixed client id, for deterministic tests. */
-    std::optional<std::uint64_t> client_id{};
-    /** The 16-byte seed used to generate nonces. Set it to make tests deterministic. */
-    std::optional<std::vector<unsigned char>> seed{};
-    /**
-     * Overrides the label that identifies this client to the server. Set it to make tests
-     * deterministic.
-     */
-    std::optional<std::string> label{};
-};
 
 /**
  * A lock that has been granted on a key or a set of keys. If the ticket is still held, the
@@ -339,10 +158,23 @@ class Client
     /** Acquires a key (1 to 128 bytes), waiting if necessary, and returns a ticket. */
     Ticket acquire(std::string_view key, const AcquireOptions &options = {})
     {
-        return acquire_set({std::string(key)}, options);
+        if (!options.limit && !options.shared)
+            return acquire_set({std::string(key)}, options);
+        if (options.limit && options.shared)
+            throw Error(TICKETING_INVALID_ARGUMENT, "limit and shared can't be combined: a reader has no limit");
+        ticketing_acquire_options native =
+            AcquireOptions{options.lease, options.wait_timeout, options.auto_extend}.native();
+        ticketing_ticket *ticket = nullptr;
+        ticketing_error error;
+        const ticketing_canceller *canceller = options.canceller ? options.canceller->get() : nullptr;
+        detail::check(ticketing_acquire_limited_cancellable(get(), {key.data(), key.size()},
+                                                            options.limit.value_or(TICKETING_SHARED), &native,
+                                                            canceller, &ticket, &error),
+                      error);
+        return Ticket(ticket);
     }
 
-    /** Atomically acquires up to 16 keys as a single ticket. */
+    /** Atomically acquires up to 16 keys as a single ticket. A set is always exclusive. */
     Ticket acquire_set(const std::vector<std::string> &keys, const AcquireOptions &options = {})
     {
         ticketing_acquire_options native = options.native();
@@ -361,20 +193,13 @@ class Client
     /** Acquires a key without waiting. Returns std::nullopt if the key is already held. */
     std::optional<Ticket> try_acquire(std::string_view key, const AcquireOptions &options = {})
     {
-        return try_acquire_set({std::string(key)}, options);
+        return without_waiting(options, [&](const AcquireOptions &tried) { return acquire(key, tried); });
     }
 
     /** Like acquire_set(), but does not wait for the keys. */
     std::optional<Ticket> try_acquire_set(const std::vector<std::string> &keys, AcquireOptions options = {})
     {
-        options.wait_timeout = std::chrono::nanoseconds(0);
-        try {
-            return acquire_set(keys, options);
-        } catch (const Error &error) {
-            if (error.status() == TICKETING_HELD)
-                return std::nullopt;
-            throw;
-        }
+        return without_waiting(options, [&](const AcquireOptions &tried) { return acquire_set(keys, tried); });
     }
 
     /**
@@ -386,22 +211,14 @@ class Client
      */
     template <typename Body> auto with_ticket(std::string_view key, Body &&body, const AcquireOptions &options = {})
     {
-        return with_set({std::string(key)}, std::forward<Body>(body), options);
+        return scope(acquire(key, options), std::forward<Body>(body));
     }
 
     /** Like with_ticket(), but for a set of keys. */
     template <typename Body>
     auto with_set(const std::vector<std::string> &keys, Body &&body, const AcquireOptions &options = {})
     {
-        Ticket ticket = acquire_set(keys, options);
-        if constexpr (std::is_void_v<std::invoke_result_t<Body, Ticket &>>) {
-            std::invoke(std::forward<Body>(body), ticket);
-            leave(ticket);
-        } else {
-            auto result = std::invoke(std::forward<Body>(body), ticket);
-            leave(ticket);
-            return result;
-        }
+        return scope(acquire_set(keys, options), std::forward<Body>(body));
     }
 
     /** Creates a canceller for this client's acquire calls. */
@@ -416,6 +233,20 @@ class Client
         ticketing_error error;
         detail::check(ticketing_adopt(get(), reference.c_str(), &native, &ticket, &error), error);
         return Ticket(ticket);
+    }
+
+    /**
+     * Returns who holds a key, and how many wait for it. The answer is only a hint, because it may be
+     * out of date when it arrives.
+     */
+    Inspection inspect(std::string_view key)
+    {
+        ticketing_call *call = nullptr;
+        ticketing_error error;
+        detail::check(ticketing_begin_inspect(get(), {key.data(), key.size()}, &call, &error), error);
+        std::unique_ptr<ticketing_call, Free> owned(call);
+        detail::check(ticketing_call_wait(call, -1, nullptr, &error), error);
+        return Inspection::from_native(*ticketing_call_inspection(call));
     }
 
     /** Checks that the server responds. */
@@ -440,6 +271,7 @@ class Client
   private:
     struct Free {
         void operator()(ticketing_client *client) const noexcept { ticketing_client_free(client); }
+        void operator()(ticketing_call *call) const noexcept { ticketing_call_free(call); }
     };
 
     Client(decltype(&ticketing_connect) create, const std::optional<std::string> &url, Options given)
@@ -450,6 +282,30 @@ class Client
         ticketing_error error;
         detail::check(create(detail::text(url, "the URL"), &options, &client, &error), error);
         client_.reset(client);
+    }
+
+    template <typename Acquire> static std::optional<Ticket> without_waiting(AcquireOptions options, Acquire acquire)
+    {
+        options.wait_timeout = std::chrono::nanoseconds(0);
+        try {
+            return acquire(options);
+        } catch (const Error &error) {
+            if (error.status() == TICKETING_HELD)
+                return std::nullopt;
+            throw;
+        }
+    }
+
+    template <typename Body> auto scope(Ticket ticket, Body &&body)
+    {
+        if constexpr (std::is_void_v<std::invoke_result_t<Body, Ticket &>>) {
+            std::invoke(std::forward<Body>(body), ticket);
+            leave(ticket);
+        } else {
+            auto result = std::invoke(std::forward<Body>(body), ticket);
+            leave(ticket);
+            return result;
+        }
     }
 
     // The body has done its work under the lock, so only a loss is worth an exception.

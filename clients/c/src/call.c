@@ -43,6 +43,14 @@ ticketing_status ticketing_call_wait(ticketing_call *call, int64_t timeout_ms, t
     return status;
 }
 
+const ticketing_inspection *ticketing_call_inspection(const ticketing_call *call)
+{
+    tk_lock(call->client);
+    const ticketing_inspection *inspection = call->call.inspection;
+    tk_unlock(call->client);
+    return inspection;
+}
+
 void ticketing_call_cancel(ticketing_call *call)
 {
     ticketing_client *client = call->client;
@@ -86,6 +94,7 @@ void ticketing_call_free(ticketing_call *call)
     }
     tk_leave_for_good(client);
     pthread_cond_destroy(&call->ended);
+    free(call->call.inspection);
     free(call);
 }
 
@@ -96,6 +105,17 @@ ticketing_status tk_finish(ticketing_call *call, int64_t timeout_ms, ticketing_t
     ticketing_status status;
     pthread_cleanup_push(free_call, call);
     status = ticketing_call_wait(call, timeout_ms, ticket, error);
+    pthread_cleanup_pop(1);
+    return status;
+}
+
+ticketing_status tk_finish_inspect(ticketing_call *call, ticketing_inspection *inspection, ticketing_error *error)
+{
+    ticketing_status status;
+    pthread_cleanup_push(free_call, call);
+    status = ticketing_call_wait(call, -1, NULL, error);
+    if (status == TICKETING_OK)
+        *inspection = *call->call.inspection;
     pthread_cleanup_pop(1);
     return status;
 }

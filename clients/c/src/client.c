@@ -57,19 +57,49 @@ ticketing_status ticketing_begin_connect(const char *url, const ticketing_option
     return begun(client, opening, now_ns, &failure, call, error);
 }
 
-ticketing_status ticketing_begin_acquire(ticketing_client *client, const ticketing_key *keys, size_t count,
-                                         const ticketing_acquire_options *given, ticketing_call **made,
-                                         ticketing_error *error)
+static ticketing_status begin_acquire(ticketing_client *client, const ticketing_key *keys, size_t count,
+                                      int64_t given_limit, const ticketing_acquire_options *given,
+                                      ticketing_call **made, ticketing_error *error)
 {
     ticketing_error failure = {.status = TICKETING_OK};
     struct tk_acquire_options options;
     struct tk_keys *checked;
-    if (tk_check_acquire_options(given, &options, &failure) != TICKETING_OK ||
+    uint16_t limit;
+    if (tk_check_limit(given_limit, &limit, &failure) != TICKETING_OK ||
+        tk_check_acquire_options(given, &options, &failure) != TICKETING_OK ||
         tk_make_keys(keys, count, client->settings.key_prefix, &checked, &failure) != TICKETING_OK)
         return give(error, &failure);
     int64_t now_ns = tk_enter(client);
     ticketing_call *call = tk_call_new(client);
-    tk_core_acquire(client->core, checked, &options, &call->call, now_ns, &failure);
+    tk_core_acquire(client->core, checked, limit, &options, &call->call, now_ns, &failure);
+    tk_keys_free(checked);
+    return begun(client, call, now_ns, &failure, made, error);
+}
+
+ticketing_status ticketing_begin_acquire(ticketing_client *client, const ticketing_key *keys, size_t count,
+                                         const ticketing_acquire_options *options, ticketing_call **made,
+                                         ticketing_error *error)
+{
+    return begin_acquire(client, keys, count, TK_EXCLUSIVE, options, made, error);
+}
+
+ticketing_status ticketing_begin_acquire_limited(ticketing_client *client, ticketing_key key, int64_t limit,
+                                                 const ticketing_acquire_options *options, ticketing_call **made,
+                                                 ticketing_error *error)
+{
+    return begin_acquire(client, &key, 1, limit, options, made, error);
+}
+
+ticketing_status ticketing_begin_inspect(ticketing_client *client, ticketing_key key, ticketing_call **made,
+                                         ticketing_error *error)
+{
+    ticketing_error failure = {.status = TICKETING_OK};
+    struct tk_keys *checked;
+    if (tk_make_keys(&key, 1, client->settings.key_prefix, &checked, &failure) != TICKETING_OK)
+        return give(error, &failure);
+    int64_t now_ns = tk_enter(client);
+    ticketing_call *call = tk_call_new(client);
+    tk_core_inspect(client->core, checked, &call->call, now_ns, &failure);
     tk_keys_free(checked);
     return begun(client, call, now_ns, &failure, made, error);
 }
@@ -141,10 +171,9 @@ ticketing_status ticketing_connect(const char *url, const ticketing_options *opt
     return status;
 }
 
-ticketing_status ticketing_acquire_cancellable(ticketing_client *client, const ticketing_key *keys, size_t count,
-                                               const ticketing_acquire_options *options,
-                                               const ticketing_canceller *canceller, ticketing_ticket **ticket,
-                                               ticketing_error *error)
+static ticketing_status acquire(ticketing_client *client, const ticketing_key *keys, size_t count, int64_t limit,
+                                const ticketing_acquire_options *options, const ticketing_canceller *canceller,
+                                ticketing_ticket **ticket, ticketing_error *error)
 {
     ticketing_call *call = NULL;
     *ticket = NULL;
@@ -154,11 +183,28 @@ ticketing_status ticketing_acquire_cancellable(ticketing_client *client, const t
                                       : tk_error(TICKETING_CANCELLED, "the call was cancelled");
         return give(error, &failure);
     }
-    ticketing_status status = ticketing_begin_acquire(client, keys, count, options, &call, error);
+    ticketing_status status = begin_acquire(client, keys, count, limit, options, &call, error);
     if (call == NULL)
         return status;
     call->canceller = canceller;
     return tk_finish(call, -1, ticket, error);
+}
+
+static ticketing_acquire_options without_waiting(const ticketing_acquire_options *given)
+{
+    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS;
+    if (given)
+        options = *given;
+    options.wait_ms = 0;
+    return options;
+}
+
+ticketing_status ticketing_acquire_cancellable(ticketing_client *client, const ticketing_key *keys, size_t count,
+                                               const ticketing_acquire_options *options,
+                                               const ticketing_canceller *canceller, ticketing_ticket **ticket,
+                                               ticketing_error *error)
+{
+    return acquire(client, keys, count, TK_EXCLUSIVE, options, canceller, ticket, error);
 }
 
 ticketing_status ticketing_acquire_set(ticketing_client *client, const ticketing_key *keys, size_t count,
@@ -172,10 +218,7 @@ ticketing_status ticketing_try_acquire_set(ticketing_client *client, const ticke
                                            const ticketing_acquire_options *given, ticketing_ticket **ticket,
                                            ticketing_error *error)
 {
-    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS;
-    if (given)
-        options = *given;
-    options.wait_ms = 0;
+    const ticketing_acquire_options options = without_waiting(given);
     return ticketing_acquire_set(client, keys, count, &options, ticket, error);
 }
 
@@ -192,6 +235,38 @@ ticketing_status ticketing_try_acquire(ticketing_client *client, const char *key
 {
     const ticketing_key one = {key, strlen(key)};
     return ticketing_try_acquire_set(client, &one, 1, options, ticket, error);
+}
+
+ticketing_status ticketing_acquire_limited_cancellable(ticketing_client *client, ticketing_key key, int64_t limit,
+                                                       const ticketing_acquire_options *options,
+                                                       const ticketing_canceller *canceller, ticketing_ticket **ticket,
+                                                       ticketing_error *error)
+{
+    return acquire(client, &key, 1, limit, options, canceller, ticket, error);
+}
+
+ticketing_status ticketing_acquire_limited(ticketing_client *client, const char *key, int64_t limit,
+                                           const ticketing_acquire_options *options, ticketing_ticket **ticket,
+                                           ticketing_error *error)
+{
+    const ticketing_key one = {key, strlen(key)};
+    return acquire(client, &one, 1, limit, options, NULL, ticket, error);
+}
+
+ticketing_status ticketing_try_acquire_limited(ticketing_client *client, const char *key, int64_t limit,
+                                               const ticketing_acquire_options *given, ticketing_ticket **ticket,
+                                               ticketing_error *error)
+{
+    const ticketing_acquire_options options = without_waiting(given);
+    return ticketing_acquire_limited(client, key, limit, &options, ticket, error);
+}
+
+ticketing_status ticketing_inspect(ticketing_client *client, const char *key, ticketing_inspection *inspection,
+                                   ticketing_error *error)
+{
+    ticketing_call *call = NULL;
+    ticketing_status status = ticketing_begin_inspect(client, (ticketing_key){key, strlen(key)}, &call, error);
+    return call ? tk_finish_inspect(call, inspection, error) : status;
 }
 
 ticketing_status ticketing_adopt(ticketing_client *client, const char *reference,

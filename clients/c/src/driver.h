@@ -115,6 +115,7 @@ ticketing_call *tk_call_new(ticketing_client *client);
 void tk_wait(ticketing_client *client, ticketing_call *call, int64_t timeout_ms);
 /* Waits for a call, then frees it, even if pthread_cancel() ends the thread. */
 ticketing_status tk_finish(ticketing_call *call, int64_t timeout_ms, ticketing_ticket **ticket, ticketing_error *error);
+ticketing_status tk_finish_inspect(ticketing_call *call, ticketing_inspection *inspection, ticketing_error *error);
 /* If no thread is doing the I/O, wakes a waiting thread to take over. */
 void tk_call_next_pump(ticketing_client *client);
 void tk_condition_init(pthread_cond_t *condition);

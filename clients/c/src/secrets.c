@@ -49,23 +49,6 @@ static char *from_utf16(const uint8_t *data, size_t size, char *to)
     return size % 2 ? NULL : to;
 }
 
-/* Reads one character of UTF-8. Returns 0 if it is invalid. */
-static uint32_t next_point(const char **text)
-{
-    static const uint32_t least[] = {0, 0x80, 0x800, 0x10000};
-    uint32_t first = (uint8_t) * (*text)++;
-    if (first < 0x80)
-        return first;
-    int more = (first >= 0xC0) + (first >= 0xE0) + (first >= 0xF0);
-    uint32_t point = first & 0x3FU >> more;
-    for (int i = 0; i < more; i++) {
-        if ((**text & 0xC0) != 0x80)
-            return 0;
-        point = point << 6 | (*(*text)++ & 0x3F);
-    }
-    return more == 0 || first >= 0xF8 || point < least[more] || point > 0x10FFFF || is_surrogate(point) ? 0 : point;
-}
-
 static bool is_invisible(uint32_t point)
 {
     static const uint32_t ranges[][2] = {{0x01, 0x1F},     {0x7F, 0xA0},     {0xAD, 0xAD},
@@ -100,7 +83,7 @@ static const char *ambiguity(const char *text, const char *space, bool is_alone)
     if (*text == '#' && !is_alone)
         return "hash: it could be a comment or a secret; for a comment, put a space after the #" EXACT_HINT;
     for (const char *at = text; *at;) {
-        uint32_t point = next_point(&at);
+        uint32_t point = tk_next_character(&at, SIZE_MAX);
         if (point == 0)
             return "utf-8: it is not valid UTF-8; save the file as UTF-8" EXACT_HINT;
         has_invisible |= is_invisible(point);
@@ -116,7 +99,7 @@ static const char *ambiguity(const char *text, const char *space, bool is_alone)
     if (is_assignment(text, space))
         return "assignment: it looks like the assignment of a variable; write only the secret" EXACT_HINT;
     const char *at = secret;
-    uint32_t first = next_point(&at);
+    uint32_t first = tk_next_character(&at, SIZE_MAX);
     if (is_quoted(text) || is_quoted(secret) || (first >= 0x2018 && first <= 0x201F))
         return "quotes: the secret is in quotes; remove them" EXACT_HINT;
     return NULL;

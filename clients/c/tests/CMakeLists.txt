@@ -1,6 +1,6 @@
 set(VECTORS ${CMAKE_CURRENT_SOURCE_DIR}/../../../spec/vectors)
 
-foreach(test core_test vectors_test secrets_test)
+foreach(test core_test core_sharing_test vectors_test secrets_test)
   add_executable(${test} ${test}.c rig.c)
   target_link_libraries(${test} PRIVATE ticketing)
   target_compile_options(${test} PRIVATE -Wall -Wextra)
@@ -8,12 +8,19 @@ foreach(test core_test vectors_test secrets_test)
   add_test(NAME ${test} COMMAND ${test})
 endforeach()
 
-add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp)
+add_executable(event_loop ../examples/event_loop.c)
+target_link_libraries(event_loop PRIVATE ticketing)
+target_compile_options(event_loop PRIVATE -Wall -Wextra)
+
+add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
+                           sharing_test.cpp)
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
+add_dependencies(server_test event_loop)
+target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>")
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
-foreach(group server_test host_test cancel_test network_test settings_test)
+foreach(group server_test host_test cancel_test network_test settings_test sharing_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
 endforeach()
 add_test(NAME slow COMMAND server_test slow)

@@ -10,7 +10,8 @@ void rig_begin(struct rig *rig)
     ticketing_error error;
     memset(rig, 0, sizeof *rig);
     CHECK(tk_parse_url("ticketing://10.0.0.1:5225", &rig->settings.target, &error) == TICKETING_OK);
-    snprintf(rig->settings.label, sizeof rig->settings.label, "test");
+    CHECK(tk_check_label("a test", &rig->settings.labels, &error) == TICKETING_OK);
+    rig->version = 5;
     rig->settings.secret = tk_copy_text("a secret of the tests");
     rig->settings.key_prefix = tk_copy_text("");
     rig->settings.defaults.auto_extend = -1;
@@ -35,7 +36,7 @@ void rig_end(struct rig *rig)
     free(rig->settings.key_prefix);
 }
 
-static void receive(struct rig *rig, const uint8_t *data, size_t size)
+void rig_receive(struct rig *rig, const uint8_t *data, size_t size)
 {
     /* Deliver the data in two chunks, so that every test exercises frame reassembly. */
     uint8_t *copy = tk_allocate(size);
@@ -47,18 +48,19 @@ static void receive(struct rig *rig, const uint8_t *data, size_t size)
 
 void rig_welcome(struct rig *rig, uint16_t keepalive_s)
 {
-    static const uint8_t greeting[TICKETING_GREETING_BYTES] = {'T', 'I', 'C', 'K', 'E', 'T', 4, 4, 0, 255, 1, 2, 3};
+    const uint8_t greeting[TICKETING_GREETING_BYTES] = {'T', 'I', 'C', 'K', 'E', 'T', 4, rig->version, 0, 255, 1, 2, 3};
     uint8_t frame[TICKETING_HEADER_BYTES + 67] = {'W', 0, 67, TICKETING_ROLE_STANDALONE};
     tk_core_connected(rig->core, rig->now_ns);
-    receive(rig, greeting, sizeof greeting);
+    rig_receive(rig, greeting, sizeof greeting);
     const uint8_t *hello = rig_sent(rig);
-    CHECK(hello && hello[0] == 'H');
+    CHECK(hello && hello[0] == 'H' && hello[3] == (rig->version == 4 ? 4 : 5));
+    CHECK(memcmp(hello + 64, rig->version == 4 ? "a_test" : "a test", 6) == 0);
     tk_put(frame + 4, keepalive_s, 2);
     struct tk_reply welcome = tk_parse_reply(frame);
     uint8_t proof[TK_SHA256_BYTES];
     tk_server_proof(&welcome, rig->settings.secret, strlen(rig->settings.secret), greeting, hello + 16, proof);
     memcpy(frame + 6 + TICKETING_FINGERPRINT_BYTES, proof, sizeof proof);
-    receive(rig, frame, sizeof frame);
+    rig_receive(rig, frame, sizeof frame);
     CHECK(tk_ready(rig->core));
 }
 
@@ -76,7 +78,7 @@ void rig_reply(struct rig *rig, int op, ...)
     }
     va_end(fields);
     tk_put(frame + 1, (uint64_t)(at - frame - TICKETING_HEADER_BYTES), 2);
-    receive(rig, frame, (size_t)(at - frame));
+    rig_receive(rig, frame, (size_t)(at - frame));
 }
 
 void rig_wait(struct rig *rig, int64_t ms)
@@ -111,17 +113,46 @@ struct tk_call *rig_call(void)
     return call;
 }
 
-struct tk_call *rig_acquire(struct rig *rig, const char *key, int64_t lease_ms, int64_t wait_ms, int auto_extend)
+static struct tk_keys *one_key(const char *key)
 {
-    struct tk_call *call = rig_call();
-    ticketing_acquire_options given = {sizeof given, lease_ms, wait_ms, auto_extend};
-    struct tk_acquire_options options;
     const ticketing_key one = {key, strlen(key)};
     struct tk_keys *keys;
     ticketing_error error;
-    CHECK(tk_check_acquire_options(&given, &options, &error) == TICKETING_OK);
     CHECK(tk_make_keys(&one, 1, "", &keys, &error) == TICKETING_OK);
-    CHECK(tk_core_acquire(rig->core, keys, &options, call, rig->now_ns, &error) == TICKETING_OK);
+    return keys;
+}
+
+static struct tk_call *acquire(struct rig *rig, const char *key, int64_t given_limit, ticketing_acquire_options given)
+{
+    struct tk_call *call = rig_call();
+    struct tk_acquire_options options;
+    struct tk_keys *keys = one_key(key);
+    uint16_t limit;
+    ticketing_error error;
+    CHECK(tk_check_limit(given_limit, &limit, &error) == TICKETING_OK);
+    CHECK(tk_check_acquire_options(&given, &options, &error) == TICKETING_OK);
+    CHECK(tk_core_acquire(rig->core, keys, limit, &options, call, rig->now_ns, &error) == TICKETING_OK);
+    tk_keys_free(keys);
+    return call;
+}
+
+struct tk_call *rig_acquire(struct rig *rig, const char *key, int64_t lease_ms, int64_t wait_ms, int auto_extend)
+{
+    ticketing_acquire_options given = {sizeof given, lease_ms, wait_ms, auto_extend};
+    return acquire(rig, key, 1, given);
+}
+
+struct tk_call *rig_share(struct rig *rig, const char *key, int64_t limit)
+{
+    return acquire(rig, key, limit, (ticketing_acquire_options)TICKETING_ACQUIRE_OPTIONS);
+}
+
+struct tk_call *rig_inspect(struct rig *rig, const char *key)
+{
+    struct tk_call *call = rig_call();
+    struct tk_keys *keys = one_key(key);
+    ticketing_error error;
+    CHECK(tk_core_inspect(rig->core, keys, call, rig->now_ns, &error) == TICKETING_OK);
     tk_keys_free(keys);
     return call;
 }
@@ -132,5 +163,6 @@ void rig_free(struct tk_call *call)
     tk_list_remove(&call->node);
     if (call->ticket)
         tk_ticket_drop(call->ticket);
+    free(call->inspection);
     free(call);
 }

@@ -10,6 +10,7 @@ struct rig {
     struct tk_settings settings;
     struct tk_core *core;
     int64_t now_ns;
+    uint8_t version; /* the highest that the scripted server offers */
     uint8_t output[16384];
     size_t output_size;
 };
@@ -25,6 +26,8 @@ void rig_welcome(struct rig *rig, uint16_t keepalive_s);
  * value and its size in bytes. A size of 0 terminates the list.
  */
 void rig_reply(struct rig *rig, int op, ...);
+/* Sends any bytes to the core. */
+void rig_receive(struct rig *rig, const uint8_t *data, size_t size);
 /* Advances the clock. */
 void rig_wait(struct rig *rig, int64_t ms);
 /* Returns the next frame that the core sends, or NULL. The first byte is the op. */
@@ -32,6 +35,8 @@ const uint8_t *rig_sent(struct rig *rig);
 /* Reads the integer at the given offset in a frame's body. */
 uint64_t rig_field(const uint8_t *frame, size_t offset, int bytes);
 struct tk_call *rig_acquire(struct rig *rig, const char *key, int64_t lease_ms, int64_t wait_ms, int auto_extend);
+struct tk_call *rig_share(struct rig *rig, const char *key, int64_t limit);
+struct tk_call *rig_inspect(struct rig *rig, const char *key);
 struct tk_call *rig_call(void);
 /* Frees a completed call and drops its reference to the ticket. */
 void rig_free(struct tk_call *call);

@@ -80,6 +80,12 @@ static void check_reply(void)
         CHECK(reply.id == number_of("request_id"));
     if (has("\ntoken: "))
         CHECK(reply.token == number_of("token"));
+    if (has("\noldest: ")) {
+        struct bytes oldest = bytes_of("oldest");
+        CHECK(reply.holders == number_of("holders") && reply.waiters == number_of("waiters"));
+        CHECK(reply.ms == number_of("paused_ms") && reply.tail_size == oldest.size);
+        CHECK(memcmp(reply.tail, oldest.data, oldest.size) == 0);
+    }
 }
 
 static void check_malformed(void)
@@ -125,8 +131,8 @@ static void each_vector(const char *name, void (*check)(void))
 
 int main(void)
 {
-    each_vector("v4-hashes.vec", check_hash);
-    each_vector("v4-server.vec", check_reply);
-    each_vector("v4-server-malformed.vec", check_malformed);
+    each_vector("v5-hashes.vec", check_hash);
+    each_vector("v5-server.vec", check_reply);
+    each_vector("v5-server-malformed.vec", check_malformed);
     return 0;
 }

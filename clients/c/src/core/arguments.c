@@ -157,30 +157,51 @@ ticketing_status tk_check_secret(const char *secret, ticketing_error *error)
     return TICKETING_OK;
 }
 
-ticketing_status tk_check_label(const char *label, ticketing_error *error)
+ticketing_status tk_check_limit(int64_t given, uint16_t *limit, ticketing_error *error)
 {
-    size_t size = strlen(label);
-    for (const char *at = label; *at; at++)
-        if (*at < 0x21 || *at > 0x7E)
-            size = 0;
-    if (size < TICKETING_LABEL_BYTES_MIN || size > TICKETING_LABEL_BYTES_MAX)
-        return REFUSE(error, "the label must be %d to %d bytes of printable ASCII without spaces",
-                      TICKETING_LABEL_BYTES_MIN, TICKETING_LABEL_BYTES_MAX);
+    if (given != TICKETING_SHARED && (given < TK_EXCLUSIVE || given > TICKETING_HOLDER_LIMIT_MAX))
+        return REFUSE(error, "the limit must be 1 to %d (got %" PRId64 ")", TICKETING_HOLDER_LIMIT_MAX, given);
+    *limit = given == TICKETING_SHARED ? TICKETING_HOLDER_LIMIT_SHARED : (uint16_t)given;
     return TICKETING_OK;
 }
 
-/*
- * Builds the client label from the client name (sanitised and truncated to fit), language and
- * library version.
- */
-void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES_MAX + 1])
+static void keep_only_ascii(char *label)
 {
-    static const char tail[] = ";c/" TICKETING_VERSION;
-    int room = TICKETING_LABEL_BYTES_MAX - (int)sizeof tail + 1;
-    snprintf(label, TICKETING_LABEL_BYTES_MAX + 1, "%.*s%s", room, name, tail);
     for (; *label; label++)
         if (*label < 0x21 || *label > 0x7E)
             *label = '_';
+}
+
+/* Validates a label that the program gave in full. */
+ticketing_status tk_check_label(const char *label, struct tk_labels *labels, ticketing_error *error)
+{
+    size_t size = strlen(label);
+    if (size < TICKETING_LABEL_BYTES_MIN || !tk_is_label(label, size))
+        return REFUSE(error, "the label must be %d to %d bytes of UTF-8 without control characters",
+                      TICKETING_LABEL_BYTES_MIN, TICKETING_LABEL_BYTES_MAX);
+    memcpy(labels->text, label, size + 1);
+    keep_only_ascii(memcpy(labels->ascii, label, size + 1));
+    return TICKETING_OK;
+}
+
+/* Builds the labels from a name, sanitised and truncated to fit, and the language and version. */
+void tk_make_labels(const char *name, struct tk_labels *labels)
+{
+    static const char tail[] = ";c/" TICKETING_VERSION;
+    const size_t room = sizeof labels->text - sizeof tail;
+    size_t used = 0;
+    snprintf(labels->ascii, sizeof labels->ascii, "%.*s%s", (int)room, name, tail);
+    keep_only_ascii(labels->ascii);
+    while (*name) {
+        const char *character = name;
+        bool is_kept = tk_is_label_character(tk_next_character(&name, SIZE_MAX));
+        size_t size = is_kept ? (size_t)(name - character) : 1;
+        if (used + size > room)
+            break;
+        memcpy(labels->text + used, is_kept ? character : "_", size);
+        used += size;
+    }
+    memcpy(labels->text + used, tail, sizeof tail);
 }
 
 static bool is_unreserved(char c)

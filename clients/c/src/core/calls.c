@@ -38,17 +38,22 @@ static void set_wait_bounds(struct tk_core *core, struct tk_request *request)
     tk_alarm_set(&core->deadlines, &request->alarm, TK_OWNER_REQUEST, tk_earlier(request->bound_ns, request->warn_ns));
 }
 
-ticketing_status tk_core_acquire(struct tk_core *core, struct tk_keys *keys, const struct tk_acquire_options *options,
-                                 struct tk_call *call, int64_t now_ns, ticketing_error *error)
+ticketing_status tk_core_acquire(struct tk_core *core, struct tk_keys *keys, uint16_t limit,
+                                 const struct tk_acquire_options *options, struct tk_call *call, int64_t now_ns,
+                                 ticketing_error *error)
 {
     if (check_open(core, error) != TICKETING_OK)
         return error->status;
     uint8_t op = keys->count == 1 ? TICKETING_OP_ACQUIRE : TICKETING_OP_ACQUIRE_SET;
+    if (limit != TK_EXCLUSIVE)
+        op = TICKETING_OP_ACQUIRE_LIMITED;
     struct tk_request *request = tk_request_new(op, call, now_ns);
     request->keys = tk_keys_keep(keys);
+    request->limit = limit;
     apply(options, &core->settings->defaults, request);
     set_wait_bounds(core, request);
     tk_issue(core, request, now_ns);
+    tk_fail_if_server_is_too_old(core, request, now_ns);
     return TICKETING_OK;
 }
 
@@ -66,6 +71,19 @@ ticketing_status tk_core_adopt(struct tk_core *core, uint64_t token, struct tk_k
     apply(options, &core->settings->defaults, request);
     tk_set_reply_bound(core, request);
     tk_issue(core, request, now_ns);
+    return TICKETING_OK;
+}
+
+ticketing_status tk_core_inspect(struct tk_core *core, struct tk_keys *key, struct tk_call *call, int64_t now_ns,
+                                 ticketing_error *error)
+{
+    if (check_open(core, error) != TICKETING_OK)
+        return error->status;
+    struct tk_request *request = tk_request_new(TICKETING_OP_INSPECT, call, now_ns);
+    request->keys = tk_keys_keep(key);
+    tk_set_reply_bound(core, request);
+    tk_issue(core, request, now_ns);
+    tk_fail_if_server_is_too_old(core, request, now_ns);
     return TICKETING_OK;
 }
 

@@ -100,6 +100,10 @@ static void connected(struct tk_core *core, int64_t now_ns)
     tk_call_end(core, core->opening, NULL, NULL);
     core->opening = NULL;
     tk_send_again(core, now_ns);
+    for (struct tk_list *node = core->unanswered.next, *next; node != &core->unanswered; node = next) {
+        next = node->next;
+        tk_fail_if_server_is_too_old(core, TK_CONTAINER(node, struct tk_request, node), now_ns);
+    }
     tk_check_tickets(core, now_ns);
 }
 

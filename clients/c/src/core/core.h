@@ -24,7 +24,8 @@ struct tk_core;
 struct tk_call {
     struct tk_list node; /* in a list of calls awaiting the same result, then in the core's `done` */
     struct tk_request *request;
-    struct tk_ticket *ticket; /* the result; holds a reference */
+    struct tk_ticket *ticket;         /* the result; holds a reference */
+    ticketing_inspection *inspection; /* owned: the result of an inspect */
     bool is_done;
     ticketing_error error;
 };
@@ -83,8 +84,10 @@ ticketing_status tk_check_duration(const char *name, int64_t given, uint32_t *ms
 ticketing_status tk_check_acquire_options(const ticketing_acquire_options *given, struct tk_acquire_options *options,
                                           ticketing_error *error);
 ticketing_status tk_check_secret(const char *secret, ticketing_error *error);
-ticketing_status tk_check_label(const char *label, ticketing_error *error);
-void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES_MAX + 1]);
+/* Converts a caller's limit to the one that the protocol writes. */
+ticketing_status tk_check_limit(int64_t given, uint16_t *limit, ticketing_error *error);
+ticketing_status tk_check_label(const char *label, struct tk_labels *labels, ticketing_error *error);
+void tk_make_labels(const char *name, struct tk_labels *labels);
 void tk_format_reference(uint64_t token, const ticketing_key *key, char *reference);
 ticketing_status tk_parse_reference(const char *reference, uint64_t *token, struct tk_keys **key,
                                     ticketing_error *error);
@@ -119,6 +122,7 @@ struct tk_request {
     struct tk_keys *keys;
     struct tk_ticket *ticket; /* holds a reference */
     uint32_t wait_ms, lease_ms;
+    uint16_t limit;
     bool auto_extend;
     uint64_t token, acquire_id;
 };
@@ -183,11 +187,14 @@ void tk_core_free(struct tk_core *core);
  * allocated.
  */
 void tk_core_open(struct tk_core *core, struct tk_call *call, int64_t now_ns);
-ticketing_status tk_core_acquire(struct tk_core *core, struct tk_keys *keys, const struct tk_acquire_options *options,
-                                 struct tk_call *call, int64_t now_ns, ticketing_error *error);
+ticketing_status tk_core_acquire(struct tk_core *core, struct tk_keys *keys, uint16_t limit,
+                                 const struct tk_acquire_options *options, struct tk_call *call, int64_t now_ns,
+                                 ticketing_error *error);
 ticketing_status tk_core_adopt(struct tk_core *core, uint64_t token, struct tk_keys *key,
                                const struct tk_acquire_options *options, struct tk_call *call, int64_t now_ns,
                                ticketing_error *error);
+ticketing_status tk_core_inspect(struct tk_core *core, struct tk_keys *key, struct tk_call *call, int64_t now_ns,
+                                 ticketing_error *error);
 ticketing_status tk_core_ping(struct tk_core *core, struct tk_call *call, int64_t now_ns, ticketing_error *error);
 void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns);
 void tk_core_cancel(struct tk_core *core, struct tk_call *call, int64_t now_ns);
@@ -234,6 +241,8 @@ const char *tk_read_reply(struct tk_core *core, const struct tk_reply *reply, in
 
 void tk_set_reply_bound(struct tk_core *core, struct tk_request *request);
 void tk_give_up(struct tk_core *core, struct tk_request *request, const ticketing_error *error, int64_t now_ns);
+/* Fails a request if the connection is ready but its protocol version lacks the request. May free it. */
+void tk_fail_if_server_is_too_old(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 void tk_request_due(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 bool tk_end_wait_if_over(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 ticketing_error tk_wait_timeout(const struct tk_core *core, const struct tk_request *request);

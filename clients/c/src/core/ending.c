@@ -62,6 +62,18 @@ void tk_give_up(struct tk_core *core, struct tk_request *request, const ticketin
     }
 }
 
+void tk_fail_if_server_is_too_old(struct tk_core *core, struct tk_request *request, int64_t now_ns)
+{
+    bool is_inspect = request->op == TICKETING_OP_INSPECT;
+    if ((!is_inspect && request->op != TICKETING_OP_ACQUIRE_LIMITED) || !tk_ready(core) ||
+        core->link.version >= TK_SHARING_VERSION)
+        return;
+    ticketing_error error = tk_error(
+        TICKETING_INVALID_ARGUMENT, "the server is too old: it speaks protocol version %d, and %s needs version %d",
+        core->link.version, is_inspect ? "inspect" : "an acquire with limit or shared", TK_SHARING_VERSION);
+    tk_give_up(core, request, &error, now_ns);
+}
+
 /* Builds the error for a reply timeout, including the cause if known. */
 static ticketing_error no_reply(const struct tk_core *core)
 {

@@ -18,10 +18,11 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
     if (link->greeting_size < sizeof link->greeting)
         return NULL;
     const uint8_t *versions = link->greeting + TICKETING_GREETING_MAGIC_BYTES;
-    if (versions[0] > TICKETING_PROTOCOL_VERSION || versions[1] < TICKETING_PROTOCOL_VERSION) {
+    link->version = versions[1] < TICKETING_PROTOCOL_VERSION ? versions[1] : TICKETING_PROTOCOL_VERSION;
+    if (link->version < versions[0] || link->version < TICKETING_PROTOCOL_VERSION_MIN) {
         ticketing_error error =
-            tk_error(TICKETING_PROTOCOL, "no common version: the server speaks %d to %d, this client %d", versions[0],
-                     versions[1], TICKETING_PROTOCOL_VERSION);
+            tk_error(TICKETING_PROTOCOL, "no common version: the server speaks %d to %d, this client %d to %d",
+                     versions[0], versions[1], TICKETING_PROTOCOL_VERSION_MIN, TICKETING_PROTOCOL_VERSION);
         tk_link_leave(link, &error, now_ns, news);
         return NULL;
     }
@@ -29,12 +30,13 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
         return "an unknown mode in the greeting";
     const struct tk_settings *settings = link->settings;
     tk_client_nonce(settings->seed, ++link->hellos, link->nonce);
-    struct tk_hello hello = {.version = TICKETING_PROTOCOL_VERSION,
+    const char *label = link->version < TK_SHARING_VERSION ? settings->labels.ascii : settings->labels.text;
+    struct tk_hello hello = {.version = link->version,
                              .client_id = settings->client_id,
                              .connection = link->hellos,
                              .nonce = link->nonce,
-                             .label = settings->label,
-                             .label_size = strlen(settings->label)};
+                             .label = label,
+                             .label_size = strlen(label)};
     link->output_size =
         tk_hello_frame(&hello, settings->secret, strlen(settings->secret), link->greeting, link->output);
     link->state = TK_LINK_HELLO_SENT;

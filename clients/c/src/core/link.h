@@ -59,12 +59,17 @@ ticketing_status tk_parse_url(const char *url, struct tk_target *target, ticketi
 /* Parses `host:port` or `[v6]:port`. If `default_port` is 0, the port is required. */
 bool tk_parse_address(const char *text, size_t size, uint16_t default_port, struct tk_endpoint *endpoint);
 
+/* A client's label in both forms, because protocol version 4 accepts only ASCII. */
+struct tk_labels {
+    char ascii[TICKETING_LABEL_BYTES], text[TICKETING_LABEL_BYTES];
+};
+
 /* The core's validated settings. */
 struct tk_settings {
     struct tk_target target;
     uint64_t client_id;
     uint8_t seed[TK_SEED_BYTES];
-    char label[TICKETING_LABEL_BYTES_MAX + 1];
+    struct tk_labels labels;
     char *secret, *key_prefix;
     bool has_fingerprint;
     uint8_t fingerprint[TICKETING_FINGERPRINT_BYTES];
@@ -171,6 +176,7 @@ struct tk_link {
     struct tk_addresses addresses; /* of the endpoint that was resolved last */
     union tk_ip ip;                /* the address of this connection, as in struct tk_attempt */
     uint32_t hellos;
+    uint8_t version; /* of the latest hello */
     uint8_t greeting[TICKETING_GREETING_BYTES], nonce[TICKETING_CLIENT_NONCE_BYTES];
     size_t greeting_size;
     uint8_t frame[TK_REPLY_BYTES_MAX]; /* buffers an incomplete frame */

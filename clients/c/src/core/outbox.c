@@ -25,6 +25,7 @@ static size_t write_request(struct tk_core *core, struct tk_request *request, ui
         .lease_ms = request->lease_ms,
         .keys = request->keys ? request->keys->sent : NULL,
         .key_count = request->keys ? request->keys->count : 0,
+        .limit = request->limit,
     };
     request->sendings++;
     request->sent_serial = core->link.serial;

@@ -1,8 +1,8 @@
 /* Dispatches each server reply to the corresponding request or ticket. */
 #include "core.h"
 
-#define ACQUIRES "AS"
-#define ANY "ASRXCP"
+#define ACQUIRES "ASM"
+#define ANY "ASMRXCPQ"
 static const char strange[] = "unexpected reply to a request";
 
 static const char *read_granted(struct tk_core *core, const struct tk_reply *reply, int64_t now_ns)
@@ -116,14 +116,30 @@ static const char *read_ping(struct tk_core *core, const struct tk_reply *reply)
     return NULL;
 }
 
+static const char *read_holders(struct tk_core *core, const struct tk_reply *reply)
+{
+    struct tk_request *request = tk_answered(core, reply->id, "Q");
+    if (request == NULL)
+        return strange;
+    if (request->call) {
+        request->call->inspection = tk_allocate(sizeof *request->call->inspection);
+        tk_parse_holders(reply, request->call->inspection); /* The link has validated it. */
+    }
+    tk_settle(core, request, NULL, NULL);
+    tk_request_free(core, request);
+    return NULL;
+}
+
 static const char *read_error(struct tk_core *core, const struct tk_reply *reply, int64_t now_ns, bool *leave)
 {
     if (reply->code == TICKETING_WIRE_ERROR_NOT_SERVING) {
         *leave = tk_match(core, reply->id, ANY) != NULL; /* It had no effect and is resent. */
         return *leave ? NULL : strange;
     }
+    if (reply->code == TICKETING_WIRE_ERROR_UPGRADE_PENDING && core->link.version < TK_SHARING_VERSION)
+        return "an unknown error code";
     if (reply->code != TICKETING_WIRE_ERROR_BAD_FRAME && reply->code != TICKETING_WIRE_ERROR_LEASE_TOO_LONG &&
-        reply->code != TICKETING_WIRE_ERROR_FORBIDDEN)
+        reply->code != TICKETING_WIRE_ERROR_FORBIDDEN && reply->code != TICKETING_WIRE_ERROR_UPGRADE_PENDING)
         return "a connection error with a request id";
     struct tk_request *request = tk_answered(core, reply->id, ANY);
     if (request == NULL)
@@ -169,6 +185,8 @@ const char *tk_read_reply(struct tk_core *core, const struct tk_reply *reply, in
         return NULL;
     case TICKETING_REPLY_PING:
         return read_ping(core, reply);
+    case TICKETING_REPLY_HOLDERS:
+        return read_holders(core, reply);
     case TICKETING_REPLY_ERROR:
         return read_error(core, reply, now_ns, leave);
     }

@@ -4,7 +4,8 @@
 
 bool tk_is_acquire(const struct tk_request *request)
 {
-    return request->op == TICKETING_OP_ACQUIRE || request->op == TICKETING_OP_ACQUIRE_SET;
+    return request->op == TICKETING_OP_ACQUIRE || request->op == TICKETING_OP_ACQUIRE_SET ||
+           request->op == TICKETING_OP_ACQUIRE_LIMITED;
 }
 
 bool tk_is_always_resent(const struct tk_request *request)

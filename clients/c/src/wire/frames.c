@@ -67,11 +67,52 @@ struct tk_reply tk_parse_reply(const uint8_t *frame)
         reply.id = tk_get(body, 8);
         reply.ms = (uint32_t)tk_get(body + 8, 4);
         break;
+    case TICKETING_REPLY_HOLDERS:
+        reply.id = tk_get(body, 8);
+        reply.holders = (uint32_t)tk_get(body + 8, 4);
+        reply.waiters = (uint32_t)tk_get(body + 12, 4);
+        reply.ms = (uint32_t)tk_get(body + 16, 4);
+        reply.tail = body + 20;
+        break;
     default:
         reply.id = tk_get(body, 8);
     }
     reply.tail_size = reply.tail ? (size_t)(end - reply.tail) : 0;
     return reply;
+}
+
+_Static_assert(TICKETING_LISTED_MAX == TICKETING_INSPECT_HOLDERS_MAX &&
+                   TICKETING_LABEL_BYTES > TICKETING_LABEL_BYTES_MAX,
+               "the public structs must hold every holders frame");
+
+const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection *inspection)
+{
+    enum { FIXED_BYTES = 15 }; /* the token, the limit, the time left and the label's length */
+    *inspection = (ticketing_inspection){
+        .holder_count = reply->holders, .waiter_count = reply->waiters, .paused_for_ms = reply->ms};
+    for (const uint8_t *at = reply->tail, *end = at + reply->tail_size; at < end;) {
+        if (inspection->listed == TICKETING_LISTED_MAX)
+            return "the list of holders is too long";
+        if (end - at < FIXED_BYTES || end - at < FIXED_BYTES + at[FIXED_BYTES - 1])
+            return "the list of holders is cut off";
+        const char *label = (const char *)at + FIXED_BYTES;
+        size_t size = at[FIXED_BYTES - 1];
+        int64_t limit = (int64_t)tk_get(at + 8, 2);
+        if (limit == 0)
+            return "a holder has a limit of 0";
+        if (!tk_is_label(label, size))
+            return "a holder has an invalid label";
+        ticketing_holder *holder = &inspection->holders[inspection->listed++];
+        holder->token = tk_get(at, 8);
+        holder->shared = limit == TICKETING_HOLDER_LIMIT_SHARED;
+        holder->limit = holder->shared ? 0 : limit;
+        holder->remaining_ms = (int64_t)tk_get(at + 10, 4);
+        memcpy(holder->label, label, size);
+        const char *last = strrchr(holder->label, ';');
+        memcpy(holder->name, label, last ? (size_t)(last - holder->label) : size);
+        at += FIXED_BYTES + size;
+    }
+    return NULL;
 }
 
 const char *tk_reply_fault(const struct tk_reply *reply)
@@ -89,6 +130,8 @@ const char *tk_reply_fault(const struct tk_reply *reply)
                    : NULL;
     case TICKETING_REPLY_ERROR:
         return tk_wire_error_name(reply->code) ? NULL : "an unknown error code";
+    case TICKETING_REPLY_HOLDERS:
+        return tk_parse_holders(reply, &(ticketing_inspection){0});
     }
     return NULL;
 }
@@ -100,8 +143,11 @@ size_t tk_request_frame(const struct tk_request_fields *request, uint8_t *frame)
     switch (request->op) {
     case TICKETING_OP_ACQUIRE:
     case TICKETING_OP_ACQUIRE_SET:
+    case TICKETING_OP_ACQUIRE_LIMITED:
         at = tk_put(at, request->wait_ms, 4);
         at = tk_put(at, request->lease_ms, 4);
+        if (request->op == TICKETING_OP_ACQUIRE_LIMITED)
+            at = tk_put(at, request->limit, 2);
         break;
     case TICKETING_OP_EXTEND:
         at = tk_put(at, request->token, 8);

@@ -13,11 +13,13 @@
 #include <stdint.h>
 
 enum {
-    TK_REPLY_BYTES_MAX = TICKETING_HEADER_BYTES + 327,
+    TK_REPLY_BYTES_MAX = TICKETING_HEADER_BYTES + 1284,
     TK_REQUEST_BYTES_MAX = TICKETING_HEADER_BYTES + 2081,
     TK_HELLO_BYTES_MAX = TICKETING_HEADER_BYTES + 125,
     TK_SHA256_BYTES = 32,
-    TK_SEED_BYTES = 16
+    TK_SEED_BYTES = 16,
+    TK_SHARING_VERSION = 5, /* the first with limits, inspect and labels in UTF-8 */
+    TK_EXCLUSIVE = 1        /* the limit of a ticket that tolerates no other holder */
 };
 
 /*
@@ -28,11 +30,12 @@ struct tk_reply {
     uint8_t op;
     uint64_t id; /* the echo, for a ping */
     uint64_t token;
-    uint32_t ms;  /* a grant's time waited, or an extend's lease */
+    uint32_t ms; /* a grant's time waited, an extend's lease, or how long grants stay paused */
+    uint32_t holders, waiters;
     uint8_t code; /* an error's code, a drop's reason or a welcome's role */
     uint16_t keepalive_s;
     const uint8_t *fingerprint, *proof;
-    const uint8_t *tail; /* the leader's address, or the text of an error */
+    const uint8_t *tail; /* the leader's address, the text of an error, or a list of holders */
     size_t tail_size;
 };
 
@@ -43,6 +46,7 @@ struct tk_request_fields {
     uint32_t wait_ms, lease_ms;
     const ticketing_key *keys;
     size_t key_count;
+    uint16_t limit;
 };
 
 /* The fields of a hello frame. */
@@ -64,6 +68,17 @@ int tk_frame_size(const uint8_t *data, size_t size, char *why, size_t why_size);
 struct tk_reply tk_parse_reply(const uint8_t *frame);
 /* Validates a reply's fields. Returns an error message, or NULL if the reply is valid. */
 const char *tk_reply_fault(const struct tk_reply *reply);
+/* Reads a holders frame. Returns an error message, or NULL if the frame is valid. */
+const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection *inspection);
+
+/*
+ * Reads one character from at most `size` bytes of UTF-8, and moves `text` past it. For an invalid
+ * sequence, returns 0 and skips the longest part that could have begun a character.
+ */
+uint32_t tk_next_character(const char **text, size_t size);
+bool tk_is_label_character(uint32_t point);
+/* Whether this is a label of protocol version 5, or empty. */
+bool tk_is_label(const char *label, size_t size);
 
 /* These functions write a complete frame and return its size. */
 size_t tk_request_frame(const struct tk_request_fields *request, uint8_t *frame);

@@ -1,0 +1,223 @@
+/* Tests limits, inspect, labels and the choice of a protocol version, without any I/O. */
+#include "../src/wire/bytes.h"
+#include "check.h"
+#include "rig.h"
+
+static const uint8_t *expect_frame(struct rig *rig, char op, uint64_t id)
+{
+    const uint8_t *frame = rig_sent(rig);
+    CHECK(frame && frame[0] == op && rig_field(frame, 0, 8) == id);
+    return frame;
+}
+
+static void connect_to(struct rig *rig, uint8_t version)
+{
+    rig_begin(rig);
+    rig->version = version;
+    rig_welcome(rig, 3600);
+}
+
+static void disconnect(struct rig *rig)
+{
+    ticketing_error cut = tk_error(TICKETING_CONNECTION, "cut");
+    tk_core_disconnected(rig->core, &cut, rig->now_ns);
+    rig_wait(rig, 100);
+}
+
+static void reconnect_to(struct rig *rig, uint8_t version)
+{
+    disconnect(rig);
+    rig->version = version;
+    rig_welcome(rig, 3600);
+}
+
+static void cancel(struct rig *rig, struct tk_call *call)
+{
+    tk_core_cancel(rig->core, call, rig->now_ns);
+    rig_free(call);
+}
+
+static void expect_error(struct tk_call *call, ticketing_status status, const char *part)
+{
+    CHECK(call->error.status == status && strstr(call->error.text, part) && call->inspection == NULL);
+    rig_free(call);
+}
+
+static void expect_too_old(struct tk_call *call)
+{
+    expect_error(call, TICKETING_INVALID_ARGUMENT, "too old: it speaks protocol version 4");
+}
+
+static void refuse(struct rig *rig, uint64_t id, uint64_t code)
+{
+    rig_reply(rig, 'E', id, 8, code, 1, (uint64_t)0x776879, 3, (uint64_t)0, 0); /* The text is "why". */
+}
+
+/* Answers with 20 holders, 3 waiters and a pause of 250 ms, and lists one holder `count` times. */
+static void answer_inspect(struct rig *rig, uint64_t id, int count, uint16_t limit, const char *label)
+{
+    uint8_t frame[TK_REPLY_BYTES_MAX] = {'Q'}, *at = tk_put(frame + TICKETING_HEADER_BYTES, id, 8);
+    at = tk_put(tk_put(tk_put(at, 20, 4), 3, 4), 250, 4);
+    for (int token = 1; token <= count; token++) {
+        at = tk_put(tk_put(tk_put(at, (uint64_t)token, 8), limit, 2), 99, 4);
+        at = tk_put_bytes(tk_put(at, strlen(label), 1), label, strlen(label));
+    }
+    tk_put(frame + 1, (uint64_t)(at - frame - TICKETING_HEADER_BYTES), 2);
+    rig_receive(rig, frame, (size_t)(at - frame));
+}
+
+static void a_limit_chooses_the_frame_and_survives_a_reconnect(void)
+{
+    struct rig rig;
+    connect_to(&rig, 5);
+    struct tk_call *calls[4];
+    calls[0] = rig_share(&rig, "k", 1);
+    calls[1] = rig_share(&rig, "k", 65534);
+    calls[2] = rig_share(&rig, "k", TICKETING_SHARED);
+    calls[3] = rig_inspect(&rig, "k");
+    for (int round = 0; round < 2; round++) {
+        expect_frame(&rig, 'A', 1);
+        CHECK(rig_field(expect_frame(&rig, 'M', 2), 16, 2) == 65534);
+        CHECK(rig_field(expect_frame(&rig, 'M', 3), 16, 2) == 65535);
+        CHECK(rig_field(expect_frame(&rig, 'Q', 4), 8, 1) == 'k');
+        reconnect_to(&rig, 6);
+    }
+    for (int i = 0; i < 4; i++)
+        cancel(&rig, calls[i]);
+    rig_end(&rig);
+}
+
+static void an_old_server_gets_no_new_call_but_the_calls_take_ids(void)
+{
+    struct rig rig;
+    connect_to(&rig, 4);
+    expect_too_old(rig_share(&rig, "k", 2));
+    expect_too_old(rig_share(&rig, "k", TICKETING_SHARED));
+    expect_too_old(rig_inspect(&rig, "k"));
+    struct tk_call *exclusive = rig_share(&rig, "k", 1);
+    expect_frame(&rig, 'A', 4);
+    disconnect(&rig);
+    struct tk_call *between = rig_inspect(&rig, "k");
+    CHECK(!between->is_done); /* The next server may be newer. */
+    cancel(&rig, between);
+    cancel(&rig, exclusive);
+    rig_end(&rig);
+}
+
+static void a_reconnect_to_an_old_server_cancels_only_what_was_written(void)
+{
+    struct rig rig;
+    connect_to(&rig, 5);
+    struct tk_call *written = rig_share(&rig, "a", 2), *inspect = rig_inspect(&rig, "a");
+    expect_frame(&rig, 'M', 1);
+    expect_frame(&rig, 'Q', 2);
+    struct tk_call *exclusive = rig_share(&rig, "b", 1), *unwritten = rig_share(&rig, "c", 2);
+    reconnect_to(&rig, 4);
+    expect_too_old(written);
+    expect_too_old(inspect);
+    expect_too_old(unwritten);
+    expect_frame(&rig, 'A', 3);
+    CHECK(rig_field(expect_frame(&rig, 'C', 5), 8, 8) == 1 && rig_sent(&rig) == NULL);
+    cancel(&rig, exclusive);
+    rig_end(&rig);
+}
+
+static void a_refusal_fails_one_call_and_keeps_the_connection(void)
+{
+    struct rig rig;
+    connect_to(&rig, 5);
+    struct tk_call *shared = rig_share(&rig, "k", 2), *inspect = rig_inspect(&rig, "k");
+    while (rig_sent(&rig))
+        continue;
+    refuse(&rig, 1, TICKETING_WIRE_ERROR_UPGRADE_PENDING);
+    expect_error(shared, TICKETING_INVALID_ARGUMENT, "why");
+    CHECK(!inspect->is_done);
+    refuse(&rig, 2, TICKETING_WIRE_ERROR_FORBIDDEN);
+    expect_error(inspect, TICKETING_AUTH, "why");
+    CHECK(tk_ready(rig.core) && rig_sent(&rig) == NULL);
+    rig_end(&rig);
+}
+
+static void inspect_describes_each_holder(void)
+{
+    static const char longest[] = "a;請求 1234567890123456789012345678901234567890123456789012;go";
+    static const struct {
+        uint16_t sent_limit;
+        int64_t limit;
+        const char *label;
+        size_t name_size;
+    } cases[] = {{1, 1, longest, 61}, {7, 7, "plain", 5}, {0xFFFF, 0, "", 0}};
+    CHECK(strlen(longest) == TICKETING_LABEL_BYTES_MAX);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct rig rig;
+        connect_to(&rig, 5);
+        struct tk_call *call = rig_inspect(&rig, "k");
+        expect_frame(&rig, 'Q', 1);
+        answer_inspect(&rig, 1, 16, cases[i].sent_limit, cases[i].label);
+        const ticketing_inspection *found = call->inspection;
+        CHECK(found && found->listed == 16 && found->holder_count == 20 && found->waiter_count == 3);
+        const ticketing_holder *last = &found->holders[15];
+        CHECK(found->paused_for_ms == 250 && last->token == 16 && last->remaining_ms == 99);
+        CHECK(last->limit == cases[i].limit && last->shared == (cases[i].limit == 0));
+        CHECK(strcmp(last->label, cases[i].label) == 0 && strlen(last->name) == cases[i].name_size);
+        CHECK(strncmp(last->name, last->label, cases[i].name_size) == 0);
+        rig_free(call);
+        rig_end(&rig);
+    }
+}
+
+static void an_inspect_outlives_a_malformed_reply_but_not_the_reply_timeout(void)
+{
+    struct rig rig;
+    connect_to(&rig, 5);
+    struct tk_call *call = rig_inspect(&rig, "k");
+    expect_frame(&rig, 'Q', 1);
+    answer_inspect(&rig, 1, 17, 2, "a");
+    CHECK(!tk_ready(rig.core) && !call->is_done);
+    rig_welcome(&rig, 3600);
+    expect_frame(&rig, 'Q', 1);
+    rig_wait(&rig, 10000);
+    expect_error(call, TICKETING_CONNECTION, "no answer");
+    answer_inspect(&rig, 1, 1, 2, "a");
+    CHECK(tk_ready(rig.core) && rig_sent(&rig) == NULL);
+    rig_end(&rig);
+}
+
+static bool is_named(const char *name, const char *ascii, const char *text)
+{
+    struct tk_labels labels, wanted;
+    tk_make_labels(name, &labels);
+    snprintf(wanted.ascii, sizeof wanted.ascii, "%s;c/%s", ascii, TICKETING_VERSION);
+    snprintf(wanted.text, sizeof wanted.text, "%s;c/%s", text, TICKETING_VERSION);
+    return strcmp(labels.ascii, wanted.ascii) == 0 && strcmp(labels.text, wanted.text) == 0;
+}
+
+static void a_label_is_fitted_to_the_version(void)
+{
+    CHECK(is_named("é b\n\xc2\x85", "___b___", "é b__"));
+    /* A cut character, a surrogate, an overlong form, what lies above U+10FFFF, and a cut end. */
+    CHECK(is_named("\xe8\xab-\xed\xa0\x80-\xc0\x80-\xf4\x90-\xf0\x9f\x98", "__-___-__-__-___", "_-___-__-__-_"));
+    struct tk_labels labels;
+    tk_make_labels("請請請請請請請請請請請請請請請請請請請請請請a", &labels);
+    const char *tail = strchr(labels.text, ';');
+    CHECK(tk_is_label(labels.text, strlen(labels.text)) && strlen(labels.text) > 61 && (tail - labels.text) % 3 == 0);
+    ticketing_error error;
+    CHECK(tk_check_label("é b", &labels, &error) == TICKETING_OK);
+    CHECK(strcmp(labels.ascii, "___b") == 0 && strcmp(labels.text, "é b") == 0);
+    const char *const wrong[] = {"",         "a\tb", "\x7f",
+                                 "\xc2\x9f", "\xc3", "請請請請請請請請請請請請請請請請請請請請請請"};
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+        CHECK(tk_check_label(wrong[i], &labels, &error) == TICKETING_INVALID_ARGUMENT);
+}
+
+int main(void)
+{
+    RUN(a_limit_chooses_the_frame_and_survives_a_reconnect);
+    RUN(an_old_server_gets_no_new_call_but_the_calls_take_ids);
+    RUN(a_reconnect_to_an_old_server_cancels_only_what_was_written);
+    RUN(a_refusal_fails_one_call_and_keeps_the_connection);
+    RUN(inspect_describes_each_holder);
+    RUN(an_inspect_outlives_a_malformed_reply_but_not_the_reply_timeout);
+    RUN(a_label_is_fitted_to_the_version);
+    return 0;
+}
