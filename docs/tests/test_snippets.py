@@ -12,6 +12,7 @@ import shutil
 import sqlite3
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -164,10 +165,7 @@ def test_the_python_fake_runs() -> None:
     exec(code, {})
 
 
-@pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler")
-def test_the_c_event_loop_compiles() -> None:
+def test_the_c_event_loop_is_cut_from_its_example() -> None:
+    """clients/c/tests/sharing_test.cpp runs the example against a server."""
     (loop,) = [one for one in blocks("clients/c/README.md", "c") if "pollfd" in one]
-    head = "#include <poll.h>\n#include <ticketing.h>\nvoid finish(ticketing_call *);\n"
-    source = f"{head}void turn(ticketing_client *client) {{\n{loop}}}\n"
-    command = ["cc", "-fsyntax-only", "-Werror", f"-I{ROOT / 'clients/c/include'}", "-xc", "-"]
-    subprocess.run(command, input=source, text=True, check=True)
+    assert textwrap.indent(loop, 8 * " ") in (ROOT / "clients/c/examples/event_loop.c").read_text()
