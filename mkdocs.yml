@@ -88,6 +88,8 @@ nav:
           - C and C++: clients/c/README.md
           - Java and Kotlin: clients/java/README.md
           - C#: clients/csharp/README.md
+      - Frameworks:
+          - gocron: clients/go/gocronlock/README.md
   - Deploy:
       - docs/deploy.md
       - Install the server: server/README.md

@@ -58,5 +58,6 @@ def copy_to(folder: Path, root: Path = ROOT) -> None:
         [*author, "commit", "--quiet", "--no-gpg-sign", "--no-verify", f"--message={tag}"],
         ["tag", "--no-sign", tag],
         ["tag", "--no-sign", f"clients/go/{tag}"],
+        ["tag", "--no-sign", f"clients/go/gocronlock/{tag}"],
     ):
         subprocess.run(["git", *words], cwd=folder, check=True)

@@ -24,6 +24,7 @@ PLACES = (
     ("*Cargo.lock", r'^name = "ticketing[\w-]*"\nversion = "'),
     ("clients/python/src/ticketing/_options.py", '__version__ = "'),
     ("clients/go/options.go", 'Version = "'),
+    ("clients/go/gocronlock/go.mod", "ticketing/clients/go v"),
     ("clients/js/package*.json", r'"name": "ticketing-client",\s*"version": "'),
     ("clients/js/src/options.ts", 'VERSION = "'),
     ("clients/ruby/lib/ticketing/version.rb", "VERSION = '"),
