@@ -18,61 +18,64 @@ fn names<'py>(py: Python<'py>, table: &Table, names: &Names) -> PyResult<Bound<'
     PyTuple::new(py, names.slots().iter().map(|&slot| PyBytes::new(py, table.keys.bytes(slot))))
 }
 
-/// Return a ticket as a tuple in the Python table's format, without the deadline bucket field.
-fn ticket_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Option<Bound<'py, PyTuple>>> {
-    if number == NONE {
-        return Ok(None);
-    }
+/// Return a ticket as a tuple with the fields of `TicketRecord`.
+fn ticket_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Bound<'py, PyTuple>> {
     let it = &table.tickets[number];
-    let mut named = names(py, table, &it.keys)?.into_any();
-    if named.len()? == 1 {
-        named = named.get_item(0)?;
-    }
-    let lease = (py.None(), it.deadline_ns, it.began_ns);
-    let ids = (id(py, it.token), id(py, it.owner), id(py, it.request_id));
-    Ok(Some((ids.0, ids.1, ids.2, named, lease, id(py, it.client)).into_pyobject(py)?))
+    let (keys, label) = (names(py, table, &it.keys)?, PyBytes::new(py, table.label_of(number)));
+    let (owner, client) = (id(py, it.owner), id(py, it.client));
+    (it.token, keys, owner, client, it.began_ns, table.lease_end(number), it.keys.limit(), label).into_pyobject(py)
 }
 
 /// Return a waiter's index and fields as a tuple.
 fn waiter_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Bound<'py, PyTuple>> {
     let it = &table.waiters[number];
-    let link = (it.link != NONE).then(|| &table.links[it.link]);
-    let link = link.map(|link| (link.term, link.number, link.leaves));
-    let times = (it.arrived_ns, it.wait_end_ns, it.grace_end_ns, it.lease_ms);
+    let link = table.links.get(it.link).map(|link| (link.term, link.number));
     let keys = names(py, table, &it.keys)?;
-    let ids = (id(py, it.client), id(py, it.request_id));
-    (number, it.joined, ids.0, ids.1, keys, link, times).into_pyobject(py)
+    (number, it.joined, id(py, it.client), keys, link, it.arrived_ns, it.wait_end_ns, it.keys.limit()).into_pyobject(py)
 }
 
 fn histogram(of: &Histogram) -> (Vec<u64>, u128) {
     (of.counts.to_vec(), of.sum_ns)
 }
 
-/// Return the ticket that holds a key, or None.
+/// Return the token, client and limit of a key's oldest ticket, or None.
 #[pyfunction]
-pub fn ticket_of<'py>(table: &PyTable, py: Python<'py>, key: &[u8]) -> PyResult<Option<Bound<'py, PyTuple>>> {
-    let table = table.read()?;
-    ticket_row(py, table, table.ticket_of(key))
-}
-
-/// Return the ticket that holds a key, along with the numbers of attached and detached waiters for
-/// that key. Return None if the key is free and has no waiters.
-#[allow(clippy::type_complexity)]
-#[pyfunction]
-pub fn slot_of<'py>(
+pub fn oldest_of<'py>(
     table: &PyTable,
     py: Python<'py>,
     key: &[u8],
-) -> PyResult<Option<(Option<Bound<'py, PyTuple>>, usize, usize)>> {
+) -> PyResult<Option<(u64, Bound<'py, PyBytes>, u16)>> {
     let table = table.read()?;
-    let slot = table.keys.find(key);
-    if slot == NONE {
-        return Ok(None);
-    }
-    let slot = &table.keys[slot];
-    let queue = (slot.queue != NONE).then(|| &table.queues[slot.queue]);
-    let (attached, detached) = queue.map_or((0, 0), |queue| (queue.attached(), queue.detached));
-    Ok(Some((ticket_row(py, table, slot.ticket)?, attached, detached)))
+    Ok(table.tickets.get(table.ticket_of(key)).map(|it| (it.token, id(py, it.client), it.keys.limit())))
+}
+
+/// Return up to `limit` of a key's tickets, starting after the token `after`.
+#[pyfunction]
+pub fn holders<'py>(
+    table: &PyTable,
+    py: Python<'py>,
+    key: &[u8],
+    after: u64,
+    limit: usize,
+) -> PyResult<Vec<Bound<'py, PyTuple>>> {
+    let table = table.read()?;
+    let (_, tickets) = table.holders_of(table.keys.find(key), after);
+    tickets.take(limit).map(|number| ticket_row(py, table, number)).collect()
+}
+
+/// Return a key's numbers of attached waiters, detached waiters and holders, and the smallest limit
+/// among the holders. Return None if the key is free and has no waiters.
+#[allow(clippy::type_complexity)]
+#[pyfunction]
+pub fn slot_of(table: &PyTable, key: &[u8]) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
+    let table = table.read()?;
+    let Some(slot) = table.keys.get(table.keys.find(key)) else { return Ok(None) };
+    let (attached, detached) = table.queues.get(slot.queue).map_or((0, 0), |it| (it.attached(), it.detached));
+    Ok(Some(match table.holders_with(slot.ticket) {
+        Some(holders) => (attached, detached, holders.tickets.len(), Some(holders.limit())),
+        None if slot.ticket == NONE => (attached, detached, 0, None),
+        None => (attached, detached, 1, Some(1)),
+    }))
 }
 
 /// Return a page of the keys that are held or have waiters, together with a cursor for the next
@@ -118,12 +121,6 @@ pub fn waiters<'py>(
     Ok(rows)
 }
 
-/// Whether a key is held or has waiters.
-#[pyfunction]
-pub fn is_used(table: &PyTable, key: &[u8]) -> PyResult<bool> {
-    Ok(table.read()?.keys.find(key) != NONE)
-}
-
 /// Return up to `limit` attached waiters from a key's queue, starting after the sequence number
 /// `joined`.
 #[pyfunction]
@@ -141,15 +138,6 @@ pub fn queue<'py>(
     }
     let queue = &table.queues[table.keys[slot].queue];
     queue.attached_after(joined).take(limit).map(|number| waiter_row(py, table, number)).collect()
-}
-
-/// Return the number of waiters attached to the given client connection.
-#[pyfunction]
-pub fn waiters_of(table: &PyTable, connection: u64, client: [u8; 8]) -> PyResult<usize> {
-    let table = table.read()?;
-    let link = table.connections.get(&connection).map(|&link| &table.links[link]);
-    let link = link.filter(|link| link.client == u64::from_be_bytes(client));
-    Ok(link.map_or(0, |link| link.waiters))
 }
 
 /// Return all metric values, keyed by name.
@@ -181,6 +169,7 @@ pub fn counts<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDi
     counts.set_item("bounds_ns", BOUNDS_NS.to_vec())?;
     counts.set_item("handoffs", table.counts.handoffs)?;
     counts.set_item("leases_too_long", table.counts.leases_too_long)?;
+    counts.set_item("forbidden", table.counts.forbidden)?;
     counts.set_item("longest_queue", longest)?;
     Ok(counts)
 }
@@ -193,6 +182,8 @@ pub fn sizes<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDic
     for (name, number) in [
         ("tickets", table.tickets.len()),
         ("held_keys", table.held_keys),
+        ("shared_tickets", table.sharing.tickets),
+        ("shared_keys", table.sharing.holders.len()),
         ("used_keys", table.keys.len()),
         ("connections", table.connections.len()),
         ("attached", table.attached),

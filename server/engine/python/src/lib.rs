@@ -2,7 +2,7 @@
 
 mod inspect;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
@@ -11,7 +11,7 @@ use pyo3::types::{PyBytes, PyList};
 use ticketing_table::batch::{self, Batch};
 use ticketing_table::counts::Event;
 use ticketing_table::image;
-use ticketing_table::table::{Limits, Table};
+use ticketing_table::table::{Limits, Table, SHARING_VERSION, TABLE_VERSION};
 use ticketing_table::wire::{self, Frame};
 
 /// Memory is returned to the OS each time the table shrinks by this many keys and waiters.
@@ -98,14 +98,19 @@ impl PyTable {
         limits: [u64; 9],
         failover_grace_ms: u64,
         token_floor: u64,
+        version: u64,
         now_ns: u64,
     ) -> PyResult<()> {
         let current = self.read()?.term;
         if term <= current {
             return Err(PyValueError::new_err(format!("term {term} after term {current}")));
         }
+        if version > TABLE_VERSION.into() {
+            let text = format!("the table version must be at most {TABLE_VERSION} (got {version})");
+            return Err(PyValueError::new_err(text));
+        }
         self.change(|table, _| {
-            table.begin_term(term, Limits(limits), failover_grace_ms, token_floor, now_ns);
+            table.begin_term(term, version as u8, Limits(limits), failover_grace_ms, token_floor, now_ns);
         })
     }
 
@@ -117,11 +122,24 @@ impl PyTable {
     /// table unchanged.
     fn apply(&mut self, payload: &[u8], term: u64, now_ns: u64) -> PyResult<()> {
         self.change(|table, batch| {
-            batch.read(payload, |number| table.connections.contains_key(&number))?;
+            batch.read(payload, table.version >= SHARING_VERSION, |number| table.connections.contains_key(&number))?;
             table.apply(batch, term, now_ns);
             Ok(())
         })?
         .map_err(|problem: String| PyValueError::new_err(problem))
+    }
+
+    /// Return the number of complete requests in the data and their total size in bytes. Return None
+    /// if the data contains a ping, or a frame that is invalid for the connection or the table.
+    fn count_requests(&self, data: &[u8], may_share: bool) -> Option<(usize, usize)> {
+        let (mut count, mut at) = (0, 0);
+        loop {
+            match wire::frame(data, at, data.len(), may_share && self.table.version >= SHARING_VERSION) {
+                Frame::Request(_, length) => (count, at) = (count + 1, at + length),
+                Frame::Incomplete => return Some((count, at)),
+                Frame::Ping(_) | Frame::Invalid => return None,
+            }
+        }
     }
 
     /// Decide how many of the requests in `body` to accept, and return that number and their total
@@ -131,7 +149,7 @@ impl PyTable {
         self.change(|table, batch| {
             batch.clear();
             batch.data.extend_from_slice(body);
-            batch.add(0, kind, 0, body.len())?;
+            batch.add(0, kind, 0, body.len(), true)?;
             Ok(table.afford(wire::u64_at(client, 0), &batch.commands, body, room))
         })?
         .map_err(|problem: String| PyValueError::new_err(problem))
@@ -235,10 +253,9 @@ impl PyTable {
         self.table.grace_until
     }
 
-    /// The earliest time that any lease can expire.
     #[getter]
-    fn floor_ns(&self) -> u64 {
-        self.table.leases.floor_ns
+    fn version(&self) -> u8 {
+        self.table.version
     }
 }
 
@@ -249,6 +266,8 @@ impl PyTable {
 struct Inbox {
     batch: Batch,
     rests: HashMap<u64, Vec<u8>>,
+    /// The connections with a protocol version below 5.
+    older: HashSet<u64>,
 }
 
 #[pymethods]
@@ -267,58 +286,30 @@ impl Inbox {
         number: u64,
         data: &[u8],
     ) -> Option<(Bound<'py, PyBytes>, Bound<'py, PyBytes>)> {
-        let begin = self.batch.data.len();
+        let (mut rest, mut pongs) = (Vec::new(), Vec::new());
         if !self.rests.is_empty() {
-            if let Some(rest) = self.rests.remove(&number) {
-                self.batch.data.extend_from_slice(&rest);
-            }
+            rest = self.rests.remove(&number).unwrap_or_default();
         }
-        self.batch.data.extend_from_slice(data);
-        let end = self.batch.data.len();
-        let first = self.batch.commands.len();
-        let mut pongs = Vec::new();
-        let mut invalid: &[u8] = b"";
-        let mut at = begin;
-        loop {
-            match wire::frame(&self.batch.data, at, end) {
-                Frame::Request(command, length) => {
-                    self.batch.commands.push(command);
-                    at += length;
-                }
-                Frame::Ping(id) => {
-                    wire::reply(&mut pongs, wire::PING, id, &[]);
-                    at += wire::PING_FRAME;
-                }
-                Frame::Incomplete => {
-                    if at < end {
-                        self.rests.insert(number, self.batch.data[at..].to_vec());
-                    }
-                    break;
-                }
-                Frame::Invalid => {
-                    invalid = &self.batch.data[at..];
-                    break;
-                }
-            }
+        let may_share = self.older.is_empty() || !self.older.contains(&number);
+        let is_valid = self.batch.feed(number, may_share, data, &mut rest, &mut pongs);
+        if is_valid && !rest.is_empty() {
+            self.rests.insert(number, std::mem::take(&mut rest));
         }
-        let odd = !pongs.is_empty() || !invalid.is_empty();
-        let result = odd.then(|| (PyBytes::new(py, &pongs), PyBytes::new(py, invalid)));
-        self.batch.data.truncate(at);
-        let last = self.batch.commands.len();
-        if last > first {
-            self.batch.runs.push(batch::Run { number, kind: batch::FRAMES, begin: first, end: last });
-        }
-        result
+        (!is_valid || !pongs.is_empty()).then(|| (PyBytes::new(py, &pongs), PyBytes::new(py, &rest)))
     }
 
-    /// Add a connection. `client` is its client id, as 8 bytes.
-    fn connect(&mut self, number: u64, client: &[u8], leaves: bool) -> PyResult<()> {
-        self.add(number, batch::CONNECT, &[client, &[u8::from(leaves)]])
+    /// Add a connection. `body` is the body of its `CONNECT` run.
+    fn connect(&mut self, number: u64, body: &[u8], may_share: bool) -> PyResult<()> {
+        if !may_share {
+            self.older.insert(number);
+        }
+        self.add(number, batch::CONNECT, &[body])
     }
 
     /// Record that a connection has closed.
     fn detach(&mut self, number: u64) -> PyResult<()> {
         self.rests.remove(&number);
+        self.older.remove(&number);
         self.add(number, batch::DETACH, &[])
     }
 
@@ -340,26 +331,7 @@ impl Inbox {
 
 impl Inbox {
     fn add(&mut self, number: u64, kind: u8, body: &[&[u8]]) -> PyResult<()> {
-        let begin = self.batch.data.len();
-        for part in body {
-            self.batch.data.extend_from_slice(part);
-        }
-        let end = self.batch.data.len();
-        self.batch.add(number, kind, begin, end).map_err(PyValueError::new_err)
-    }
-}
-
-/// Return the number of complete requests in the data and their total size in bytes, or None if the
-/// data contains a ping or an invalid frame.
-#[pyfunction]
-fn count_requests(data: &[u8]) -> Option<(usize, usize)> {
-    let (mut count, mut at) = (0, 0);
-    loop {
-        match wire::frame(data, at, data.len()) {
-            Frame::Request(_, length) => (count, at) = (count + 1, at + length),
-            Frame::Incomplete => return Some((count, at)),
-            Frame::Ping(_) | Frame::Invalid => return None,
-        }
+        self.batch.push(number, kind, body).map_err(PyValueError::new_err)
     }
 }
 
@@ -368,10 +340,10 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 4;
+    const INTERFACE: u32 = 5;
 
     #[pymodule_export]
-    use super::inspect::{counts, is_used, keys, queue, sizes, slot_of, ticket_of, waiters, waiters_of};
+    use super::inspect::{counts, holders, keys, oldest_of, queue, sizes, slot_of, waiters};
     #[pymodule_export]
-    use super::{count_requests, Inbox, PyTable};
+    use super::{Inbox, PyTable};
 }

@@ -1,8 +1,9 @@
-//! A batch of requests for the lock table, as encoded by `ticketing_server/cluster/entries.py`. A
+//! A batch of requests for the lock table, as encoded by `ticketing_server/table/batches.py`. A
 //! batch is divided into runs: consecutive requests from one connection.
 
 use std::collections::HashSet;
 
+use crate::constants_gen::{KEY_BYTES_MAX, LABEL_BYTES_MAX};
 use crate::wire::{self, Command, Frame};
 
 pub const FRAMES: u8 = 0;
@@ -33,6 +34,15 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
+/// Read the label and the prefix that follow the fixed fields of a `CONNECT` run, if they are valid.
+pub(crate) fn label_and_prefix(more: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (&length, more) = more.split_first()?;
+    let (label, more) = more.split_at_checked(length.into())?;
+    let (&length, prefix) = more.split_first()?;
+    let fits = label.len() <= LABEL_BYTES_MAX && prefix.len() <= KEY_BYTES_MAX;
+    (fits && prefix.len() == length.into()).then_some((label, prefix))
+}
+
 impl Batch {
     pub fn clear(&mut self) {
         self.data.clear();
@@ -44,7 +54,8 @@ impl Batch {
 
     /// Parse a log entry's payload. `is_known` reports whether a connection exists. Requests from
     /// unknown connections are skipped, unless the same payload opens the connection.
-    pub fn read(&mut self, payload: &[u8], is_known: impl Fn(u64) -> bool) -> Result<(), String> {
+    /// `may_share` says whether the table has reached `SHARING_VERSION`.
+    pub fn read(&mut self, payload: &[u8], may_share: bool, is_known: impl Fn(u64) -> bool) -> Result<(), String> {
         self.clear();
         self.data.extend_from_slice(payload);
         let (mut begun, mut ended) = (HashSet::new(), HashSet::new());
@@ -69,7 +80,7 @@ impl Batch {
                 ended.insert(number);
             }
             if kind == FORCED || is_known(number) || begun.contains(&number) {
-                self.add(number, kind, at, at + length)?;
+                self.add(number, kind, at, at + length, may_share)?;
             }
             at += length;
         }
@@ -78,15 +89,16 @@ impl Batch {
 
     /// Add the requests in one read from a connection, and append the replies to its pings to
     /// `pongs`. `rest` carries the start of an incomplete frame from one call to the next.
+    /// `may_share` says whether the connection has protocol version 5.
     ///
     /// Return false if a frame is invalid. `rest` then begins with that frame.
-    pub fn feed(&mut self, number: u64, data: &[u8], rest: &mut Vec<u8>, pongs: &mut Vec<u8>) -> bool {
+    pub fn feed(&mut self, number: u64, may_share: bool, data: &[u8], rest: &mut Vec<u8>, pongs: &mut Vec<u8>) -> bool {
         let (mut at, begin) = (self.data.len(), self.commands.len());
         self.data.append(rest);
         self.data.extend_from_slice(data);
         let end = self.data.len();
         let is_valid = loop {
-            match wire::frame(&self.data, at, end) {
+            match wire::frame(&self.data, at, end, may_share) {
                 Frame::Request(command, length) => {
                     self.commands.push(command);
                     at += length;
@@ -109,26 +121,32 @@ impl Batch {
         is_valid
     }
 
-    /// Add a `Run` whose body is these parts.
+    /// Add a connection to a table in memory mode. An empty prefix allows all keys.
+    pub fn connect(&mut self, number: u64, client: u64, label: &[u8], prefix: &[u8]) -> Result<(), String> {
+        let lengths = [label.len() as u8, prefix.len() as u8];
+        self.push(number, CONNECT, &[&client.to_be_bytes(), &[0, lengths[0]], label, &lengths[1..], prefix])
+    }
+
+    /// Add a `Run` whose body is these parts, for a table of the latest version.
     pub fn push(&mut self, number: u64, kind: u8, body: &[&[u8]]) -> Result<(), String> {
         let begin = self.data.len();
         for part in body {
             self.data.extend_from_slice(part);
         }
-        self.add(number, kind, begin, self.data.len())
+        self.add(number, kind, begin, self.data.len(), true)
     }
 
     /// Parse one connection's commands from `data[at..end]`, and add them as a `Run`.
-    pub fn add(&mut self, number: u64, kind: u8, at: usize, end: usize) -> Result<(), String> {
+    pub fn add(&mut self, number: u64, kind: u8, at: usize, end: usize, may_share: bool) -> Result<(), String> {
         let begin = self.commands.len();
         let body = &self.data[at..end];
         let is_valid = match kind {
-            FRAMES => wire::read_frames(&self.data, at, end, &mut self.commands),
+            FRAMES => wire::read_frames(&self.data, at, end, may_share, &mut self.commands),
             COMMANDS => wire::read_version_3(&self.data, at, end, &mut self.commands),
-            CONNECT if body.len() == CONNECT_BYTES => {
-                let (client, tail) = (wire::u64_at(body, 0), (end as u32 - 1, end as u32));
+            CONNECT if body.len() >= CONNECT_BYTES => {
+                let (client, tail) = (wire::u64_at(body, 0), (at as u32 + 8, end as u32));
                 self.commands.push(Command { word: client, tail, ..Command::bare(wire::CONNECT) });
-                true
+                body.len() == CONNECT_BYTES || (may_share && label_and_prefix(&body[CONNECT_BYTES..]).is_some())
             }
             DETACH => {
                 self.commands.push(Command::bare(wire::DISCONNECT));

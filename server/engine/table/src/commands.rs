@@ -2,17 +2,16 @@
 
 use std::collections::HashMap;
 
-use crate::batch::{Batch, COMMANDS, CONNECT, FORCED, FRAMES};
+use crate::batch::{label_and_prefix, Batch, COMMANDS, CONNECT, FORCED, FRAMES};
 use crate::constants_gen::{DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_LEASE_TOO_LONG, LEASE_MS_MAX};
 use crate::counts::{Answer, End, Op};
 use crate::keys::Names;
 use crate::queues::{Link, Waiter};
 use crate::slab::NONE;
 use crate::table::{Table, MS};
-use crate::wire::{self, Command, SET_KEYS_MAX};
+use crate::wire::{self, Command, LEASE_BYTES, LIMIT_BYTES, SET_KEYS_MAX};
 
 const WAITERS_PER_REQUEST_ID: usize = 16;
-const LEASE_BYTES: usize = 4;
 
 /// The keys in a request, and their slots in the key table. A key has a slot only if it is held or
 /// has waiters.
@@ -22,7 +21,14 @@ struct Named<'a> {
     count: usize,
 }
 
-impl Named<'_> {
+impl<'a> Named<'a> {
+    #[inline(always)]
+    fn one(key: &'a [u8], slot: u32) -> Self {
+        let mut named = Named { keys: [b""; SET_KEYS_MAX], slots: [NONE; SET_KEYS_MAX], count: 1 };
+        (named.keys[0], named.slots[0]) = (key, slot);
+        named
+    }
+
     fn slots(&self) -> &[u32] {
         &self.slots[..self.count]
     }
@@ -43,6 +49,7 @@ impl Table {
         let links = self.find_links(batch, term);
         self.work = 0;
         self.requests = 0;
+        self.sharing.further = 0;
         self.is_behind = false;
         if now >= self.wake_at() {
             self.advance(now);
@@ -56,7 +63,11 @@ impl Table {
                 continue;
             }
             self.requests += commands.len();
+            let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
             for command in commands {
+                if is_restricted && self.forbids(link, command, &batch.data) {
+                    continue;
+                }
                 if !self.execute(link, command, &batch.data, now) {
                     break;
                 }
@@ -79,8 +90,11 @@ impl Table {
             }
             if run.kind == CONNECT {
                 let command = &batch.commands[run.begin];
-                let leaves = command.tail(&batch.data) != [0];
-                let link = Link::new(term, run.number, command.word, leaves);
+                let tail = command.tail(&batch.data);
+                let mut link = Link::new(term, run.number, command.word, tail[0] != 0);
+                if let Some((label, prefix)) = label_and_prefix(&tail[1..]) {
+                    link.set_label_and_prefix(label, prefix);
+                }
                 begun.insert(run.number, self.links.add(link));
             }
             let found = if begun.is_empty() { None } else { begun.get(&run.number) };
@@ -98,22 +112,21 @@ impl Table {
     fn execute(&mut self, link: u32, command: &Command, data: &[u8], now: u64) -> bool {
         let Command { op, request_id, word, .. } = *command;
         let tail = command.tail(data);
-        if self.is_behind && op != wire::CONNECT && op != wire::DISCONNECT {
-            match op {
-                wire::ACQUIRE_SET | wire::RELEASE_KEYS => {
-                    let keys: Vec<_> = wire::keys(tail).collect();
-                    self.end_overdue(keys.into_iter(), now);
-                }
-                wire::EXTEND => self.end_overdue(std::iter::once(&tail[LEASE_BYTES..]), now),
-                _ => self.end_overdue(std::iter::once(tail), now),
-            }
+        if self.is_behind {
+            self.end_overdue_for(link, command, data, now);
         }
         match op {
             wire::ACQUIRE => return self.acquire_one(link, request_id, word, tail, now),
             wire::ACQUIRE_SET => {
                 let named = self.named(tail);
-                return self.acquire(link, request_id, word, &named, now);
+                return self.acquire(link, request_id, word, &named, 1, now);
             }
+            wire::ACQUIRE_LIMITED => {
+                let key = &tail[LIMIT_BYTES..];
+                let named = Named::one(key, self.keys.find(key));
+                return self.acquire(link, request_id, word, &named, wire::u16_at(tail, 0), now);
+            }
+            wire::INSPECT => self.inspect(link, request_id, tail, now),
             wire::RELEASE => self.release(link, request_id, word, tail, now),
             wire::EXTEND => return self.extend(link, request_id, word, tail, now),
             wire::CANCEL => self.cancel(link, request_id, word, tail, now),
@@ -128,6 +141,24 @@ impl Table {
         true
     }
 
+    /// Call `end_overdue`, after removing a command's own shared ticket if it has expired.
+    #[cold]
+    fn end_overdue_for(&mut self, link: u32, command: &Command, data: &[u8], now: u64) {
+        let Some(slot) = command.keys(data).next().map(|key| self.keys.find(key)) else { return };
+        let own = match command.op {
+            wire::ACQUIRE | wire::ACQUIRE_SET | wire::ACQUIRE_LIMITED => {
+                self.owned(slot, self.links[link].client, command.request_id)
+            }
+            wire::CANCEL => self.owned(slot, self.links[link].client, command.word),
+            wire::INSPECT => NONE,
+            _ => self.held(slot, command.word),
+        };
+        if self.holders_with(own).is_some() && self.lease_end(own) <= now {
+            self.lease_over(own, now);
+        }
+        self.end_overdue(command.keys(data), now);
+    }
+
     // Keys
 
     fn named<'a>(&self, tail: &'a [u8]) -> Named<'a> {
@@ -140,37 +171,10 @@ impl Table {
         named
     }
 
-    fn holder(&self, slot: u32) -> u32 {
-        if slot == NONE {
-            NONE
-        } else {
-            self.keys[slot].ticket
-        }
-    }
-
-    /// Return the ticket that holds a key, or `NONE`.
-    pub fn ticket_of(&self, key: &[u8]) -> u32 {
-        self.holder(self.keys.find(key))
-    }
-
-    /// Return the ticket that holds the key in `slot`, or `NONE` if the key is free or the ticket
-    /// has a different token.
-    fn held(&self, slot: u32, token: u64) -> u32 {
-        let ticket = self.holder(slot);
-        if ticket != NONE && self.tickets[ticket].token == token {
-            ticket
-        } else {
-            NONE
-        }
-    }
-
-    /// Whether the key can be granted to a new request immediately.
-    fn is_free(&self, slot: u32) -> bool {
-        if slot == NONE {
-            return true;
-        }
-        let slot = &self.keys[slot];
-        slot.ticket == NONE && (slot.queue == NONE || self.queues[slot.queue].attached() == 0)
+    /// Whether the key can be granted to a new request with this limit immediately.
+    #[inline(always)]
+    fn is_free(&self, slot: u32, limit: u16) -> bool {
+        slot == NONE || (self.has_room(slot, limit) && self.first_waiter(slot) == NONE)
     }
 
     fn answer(&mut self, link: u32, op: u8, request_id: u64, counted: Op, answer: Answer) {
@@ -195,10 +199,7 @@ impl Table {
             self.take(link, Names::One(slot), request_id, lease_ms, Op::Acquire, now);
             return true;
         }
-        let mut named = Named { keys: [b""; SET_KEYS_MAX], slots: [NONE; SET_KEYS_MAX], count: 1 };
-        named.keys[0] = key;
-        named.slots[0] = slot;
-        self.acquire(link, request_id, word, &named, now)
+        self.acquire(link, request_id, word, &Named::one(key, slot), 1, now)
     }
 
     #[inline(always)]
@@ -210,26 +211,20 @@ impl Table {
     }
 
     #[inline(always)]
-    fn acquire(&mut self, link: u32, request_id: u64, word: u64, named: &Named, now: u64) -> bool {
-        let op = named.op(Op::Acquire, Op::AcquireSet);
+    fn acquire(&mut self, link: u32, request_id: u64, word: u64, named: &Named, limit: u16, now: u64) -> bool {
+        let op = if limit > 1 { Op::AcquireLimited } else { named.op(Op::Acquire, Op::AcquireSet) };
         let (wait_ms, lease_ms) = ((word >> 32) as u32, word as u32);
         if lease_ms == 0 || lease_ms > LEASE_MS_MAX {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
         let client = self.links[link].client;
-        let held = self.holder(named.slots[0]);
-        if held != NONE {
-            let ticket = &mut self.tickets[held];
-            let is_the_same = ticket.owner == client && ticket.request_id == request_id;
-            if is_the_same && ticket.keys.slots() == named.slots() {
-                ticket.began_ns = now;
-                let token = ticket.token;
-                let end_ns = self.lease_end(held).max(now + u64::from(lease_ms) * MS);
-                self.set_lease_end(held, end_ns);
-                wire::granted(&mut self.links[link].out, request_id, token, 0);
-                self.counts.count(op, Answer::Granted);
-                return true;
-            }
+        let held = self.owned(named.slots[0], client, request_id);
+        if held != NONE && self.tickets[held].keys.slots() == named.slots() {
+            self.tickets[held].began_ns = now;
+            self.set_lease_end(held, self.lease_end(held).max(now + u64::from(lease_ms) * MS));
+            wire::granted(&mut self.links[link].out, request_id, self.tickets[held].token, 0);
+            self.counts.count(op, Answer::Granted);
+            return true;
         }
         let mut same_id = 0;
         let again = self.waiters_of(client, request_id).find(|&waiter| {
@@ -243,20 +238,18 @@ impl Table {
         if u64::from(lease_ms) > self.limits.max_lease_ms() {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
-        if self.grace_until.is_none() && named.slots().iter().all(|&slot| self.is_free(slot)) {
-            let limit = self.limits.held_keys();
-            if (self.held_keys + named.count) as u64 > limit {
-                self.overloaded(link, op, request_id, "held_keys", limit);
-            } else {
-                let keys = self.names(named);
-                self.take(link, keys, request_id, lease_ms, op, now);
-            }
+        let is_free = self.grace_until.is_none() && named.slots().iter().all(|&slot| self.is_free(slot, limit));
+        if (is_free || limit > 1) && (self.held_keys + named.count) as u64 > self.limits.held_keys() {
+            self.overloaded(link, op, request_id, "held_keys", self.limits.held_keys());
+        } else if is_free {
+            let keys = self.names(named, limit);
+            self.take(link, keys, request_id, lease_ms, op, now);
         } else if wait_ms == 0 {
             self.answer(link, wire::TIMED_OUT, request_id, op, Answer::TimedOut);
-        } else if let Some((resource, limit)) = self.reached_limit(named, same_id) {
-            self.overloaded(link, op, request_id, resource, limit);
+        } else if let Some((resource, most)) = self.reached_limit(named, same_id) {
+            self.overloaded(link, op, request_id, resource, most);
         } else {
-            let keys = self.names(named);
+            let keys = self.names(named, limit);
             let waiter = self.take_place(Waiter::new(client, request_id, keys, self.next_join));
             self.next_join += 1;
             self.enter(waiter, link, wait_ms, lease_ms, now);
@@ -266,14 +259,14 @@ impl Table {
 
     /// Return each key's slot number, creating any missing slots.
     #[inline(always)]
-    fn names(&mut self, named: &Named) -> Names {
+    fn names(&mut self, named: &Named, limit: u16) -> Names {
         let mut slots = named.slots;
         for (slot, key) in slots.iter_mut().zip(&named.keys[..named.count]) {
             if *slot == NONE {
                 *slot = self.keys.find_or_add(key);
             }
         }
-        Names::new(&slots[..named.count])
+        Names::new(&slots[..named.count], limit)
     }
 
     /// Handle a resent acquire request. The waiter keeps its place in the queue.
@@ -314,10 +307,14 @@ impl Table {
         if ticket == NONE {
             return self.answer(link, wire::NOT_HELD, request_id, Op::Release, Answer::NotHeld);
         }
-        self.answer(link, wire::RELEASED, request_id, Op::Release, Answer::Released);
         let held = &self.tickets[ticket];
-        let is_alone = held.keys.slots().len() == 1 && self.keys[slot].queue == NONE;
-        if is_alone && held.client == self.links[link].client && !self.is_behind {
+        if self.is_outside(link, &held.keys) {
+            return self.forbid(link, Op::Release, request_id);
+        }
+        let is_alone = matches!(held.keys, Names::One(_)) && self.keys[slot].queue == NONE;
+        let is_its_own = held.client == self.links[link].client;
+        self.answer(link, wire::RELEASED, request_id, Op::Release, Answer::Released);
+        if is_alone && is_its_own && !self.is_behind {
             // Releasing a key that has no waiters doesn't count towards the work budget. This
             // matches the Python implementation.
             let work = self.work;
@@ -352,6 +349,10 @@ impl Table {
             self.answer(link, wire::NOT_HELD, request_id, Op::Extend, Answer::NotHeld);
             return true;
         }
+        if self.is_outside(link, &self.tickets[ticket].keys) {
+            self.forbid(link, Op::Extend, request_id);
+            return true;
+        }
         let end_ns = self.lease_end(ticket).max(now + u64::from(lease_ms) * MS);
         self.set_lease_end(ticket, end_ns);
         self.tickets[ticket].client = self.links[link].client;
@@ -362,14 +363,15 @@ impl Table {
     }
 
     fn cancel(&mut self, link: u32, request_id: u64, acquire_id: u64, key: &[u8], now: u64) {
-        self.answer(link, wire::CANCELLED, request_id, Op::Cancel, Answer::Cancelled);
-        let slot = self.keys.find(key);
-        if slot == NONE {
-            return;
-        }
-        let client = self.links[link].client;
+        let (slot, client) = (self.keys.find(key), self.links[link].client);
         let is_named = |&waiter: &u32| self.waiters[waiter].keys.slots().contains(&slot);
         let waiters: Vec<u32> = self.waiters_of(client, acquire_id).filter(is_named).collect();
+        let ticket = self.owned(slot, client, acquire_id);
+        let held = self.tickets.get(ticket).map(|it| &it.keys);
+        if waiters.iter().map(|&it| &self.waiters[it].keys).chain(held).any(|keys| self.is_outside(link, keys)) {
+            return self.forbid(link, Op::Cancel, request_id);
+        }
+        self.answer(link, wire::CANCELLED, request_id, Op::Cancel, Answer::Cancelled);
         let mut freed = Vec::new();
         for waiter in waiters {
             let waiter = self.leave(waiter);
@@ -378,12 +380,7 @@ impl Table {
         }
         freed.sort_unstable();
         freed.dedup();
-        let ticket = self.holder(slot);
-        let is_its_own = |ticket: u32| {
-            let ticket = &self.tickets[ticket];
-            ticket.owner == client && ticket.request_id == acquire_id
-        };
-        if ticket != NONE && is_its_own(ticket) {
+        if ticket != NONE {
             self.end_by(link, ticket, now, freed);
         } else {
             self.hand_on(&freed, now);
@@ -446,17 +443,5 @@ impl Table {
         self.links[link].is_broken = true;
         self.refused.push((self.links[link].number, frame));
         false
-    }
-
-    /// Discard all pending replies, and remove connections that are no longer referenced.
-    pub fn forget_replies(&mut self) {
-        let mut dirty = std::mem::take(&mut self.dirty);
-        for link in dirty.drain(..) {
-            let it = &mut self.links[link];
-            it.is_dirty = false;
-            self.spare.clear_replies(&mut it.out);
-            self.settle_link(link);
-        }
-        self.dirty = dirty;
     }
 }

@@ -9,6 +9,8 @@ pub enum Op {
     ReleaseSet,
     Extend,
     Cancel,
+    AcquireLimited,
+    Inspect,
 }
 
 /// The reply types that are used as metric labels.
@@ -22,6 +24,7 @@ pub enum Answer {
     NotHeld,
     Extended,
     Cancelled,
+    Holders,
 }
 
 /// The reason why a ticket is no longer held.
@@ -33,9 +36,10 @@ pub enum End {
     OtherClient,
 }
 
-pub const OPS: [&str; 6] = ["acquire", "acquire_set", "release", "release_set", "extend", "cancel"];
-pub const ANSWERS: [&str; 8] =
-    ["granted", "timed_out", "overloaded", "error", "released", "not_held", "extended", "cancelled"];
+pub const OPS: [&str; 8] =
+    ["acquire", "acquire_set", "release", "release_set", "extend", "cancel", "acquire_limited", "inspect"];
+pub const ANSWERS: [&str; 9] =
+    ["granted", "timed_out", "overloaded", "error", "released", "not_held", "extended", "cancelled", "holders"];
 pub const ENDS: [&str; 4] = ["released", "lease_over", "operator", "other_client"];
 pub const WAITS: [&str; 3] = ["granted", "timed_out", "cancelled"];
 const MS: u64 = 1_000_000;
@@ -91,6 +95,8 @@ pub struct Counts {
     pub events: Vec<Event>,
     pub handoffs: u64,
     pub leases_too_long: u64,
+    /// The requests that were refused because of their connection's prefix.
+    pub forbidden: u64,
 }
 
 impl Counts {

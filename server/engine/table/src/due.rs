@@ -6,7 +6,7 @@
 use crate::deadlines::{Entry, NEVER};
 use crate::queues::ENDED;
 use crate::slab::NONE;
-use crate::table::{Limits, Table, MS};
+use crate::table::{Limits, Table, MS, TABLE_VERSION};
 use crate::wire::SET_KEYS_MAX;
 
 const WORK_PER_TURN: usize = 512;
@@ -43,7 +43,13 @@ macro_rules! valid {
 }
 
 impl Table {
+    /// Set the limits of a table in memory mode, which always has the latest version.
     pub fn configure(&mut self, limits: Limits, now: u64) {
+        self.version = TABLE_VERSION;
+        self.set_limits(limits, now);
+    }
+
+    fn set_limits(&mut self, limits: Limits, now: u64) {
         if !self.is_configured {
             self.is_configured = true;
             if limits.restart_grace_ms() > 0 {
@@ -54,9 +60,10 @@ impl Table {
     }
 
     /// Begin a new term. Its number must be higher than the current term's.
-    pub fn begin_term(&mut self, term: u64, limits: Limits, grace_ms: u64, token_floor: u64, now: u64) {
+    pub fn begin_term(&mut self, term: u64, version: u8, limits: Limits, grace_ms: u64, token_floor: u64, now: u64) {
         self.term = term;
-        self.configure(limits, now);
+        self.version = self.version.max(version);
+        self.set_limits(limits, now);
         self.clients.clear();
         for (_, link) in std::mem::take(&mut self.connections) {
             self.links[link].is_connected = false;
@@ -79,7 +86,7 @@ impl Table {
     }
 
     pub fn wake_at(&self) -> u64 {
-        if self.look_below > 0 {
+        if self.look_below > 0 || !self.sharing.pending.is_empty() {
             return 0;
         }
         let deadlines = [&self.leases, &self.waits, &self.graces].map(|kind| kind.earliest_ns());
@@ -88,8 +95,9 @@ impl Table {
         earliest.min(detach_at).min(self.grace_until.unwrap_or(NEVER))
     }
 
-    /// Process expired deadlines until the work budget (`WORK_PER_TURN`) is used up.
+    /// Serve the pending keys, then expire deadlines until the work budget is used up.
     pub fn advance(&mut self, now: u64) {
+        self.serve_pending(now);
         while self.work < WORK_PER_TURN && self.do_next(now) {}
         if self.next_lease(now).is_some()
             || self.waits.first_due(now, valid!(self, wait_end_ns)).is_some()

@@ -3,15 +3,14 @@
 
 use std::collections::HashMap;
 
+use crate::constants_gen::{KEY_BYTES_MAX, LABEL_BYTES_MAX};
 use crate::keys::{Keys, Names};
 use crate::queues::{Link, Waiter, ENDED};
 use crate::slab::NONE;
-use crate::table::{Limits, Table, Ticket};
+use crate::table::{Limits, Table, Ticket, SHARING_VERSION, TABLE_VERSION};
 use crate::wire;
 
-const IMAGE_VERSION: u8 = 1;
 const AFTER_ALL: u64 = 1 << 63;
-const KEY_BYTES_MAX: usize = 128;
 const IS_CONFIGURED: u8 = 1;
 const HAS_RESTART_GRACE: u8 = 2;
 const LEAVES: u8 = 1;
@@ -22,7 +21,7 @@ const LINK_LEAVES: u8 = 2;
 const HAS_WAIT: u8 = 4;
 const LOOKS_AGAIN: u8 = 1;
 const HOLDS_BACK: u8 = 2;
-const TICKET_BYTES: usize = 64;
+const TICKET_BYTES: usize = 66;
 
 fn put(image: &mut Vec<u8>, numbers: &[u64]) {
     for number in numbers {
@@ -30,12 +29,22 @@ fn put(image: &mut Vec<u8>, numbers: &[u64]) {
     }
 }
 
-fn put_keys(image: &mut Vec<u8>, keys: &Keys, names: &Names) {
-    image.push(names.slots().len() as u8);
-    for &slot in names.slots() {
-        let key = keys.bytes(slot);
-        image.push(key.len() as u8);
-        image.extend_from_slice(key);
+fn put_text(image: &mut Vec<u8>, text: &[u8]) {
+    image.push(text.len() as u8);
+    image.extend_from_slice(text);
+}
+
+fn put_keys(image: &mut Vec<u8>, keys: &Keys, slots: &[u32]) {
+    image.push(slots.len() as u8);
+    for &slot in slots {
+        put_text(image, keys.bytes(slot));
+    }
+}
+
+fn put_keys_and_limit(image: &mut Vec<u8>, table: &Table, names: &Names) {
+    put_keys(image, &table.keys, names.slots());
+    if table.version >= SHARING_VERSION {
+        image.extend_from_slice(&names.limit().to_be_bytes());
     }
 }
 
@@ -50,20 +59,26 @@ pub fn dump(table: &Table) -> Vec<u8> {
         let times = [ticket.deadline_ns, ticket.began_ns];
         put(&mut image, &[token, ticket.owner, ticket.request_id, ticket.client]);
         put(&mut image, &times);
-        put_keys(&mut image, &table.keys, &ticket.keys);
+        put_keys_and_limit(&mut image, table, &ticket.keys);
     }
     let mut number = table.line.first;
     while number != NONE {
         let waiter = &table.waiters[number];
         put_waiter(&mut image, table, waiter);
-        put_keys(&mut image, &table.keys, &waiter.keys);
+        put_keys_and_limit(&mut image, table, &waiter.keys);
         number = waiter.after;
+    }
+    if table.version >= SHARING_VERSION {
+        image.extend_from_slice(&(table.sharing.pending.len() as u32).to_be_bytes());
+        for &slot in table.sharing.pending.values() {
+            put_keys(&mut image, &table.keys, &[slot]);
+        }
     }
     image
 }
 
 fn put_head(image: &mut Vec<u8>, table: &Table) {
-    image.push(IMAGE_VERSION);
+    image.push(table.version);
     put(image, &table.limits.0);
     let has_grace = table.grace_until.is_some();
     image.push(IS_CONFIGURED * u8::from(table.is_configured) + HAS_RESTART_GRACE * u8::from(has_grace));
@@ -84,6 +99,10 @@ fn put_head(image: &mut Vec<u8>, table: &Table) {
                 + IS_BROKEN * u8::from(link.is_broken)
                 + IS_ITS_CLIENTS * u8::from(link.is_its_clients),
         );
+        if table.version >= SHARING_VERSION {
+            put_text(image, link.label());
+            put_text(image, link.prefix());
+        }
     }
 }
 
@@ -123,8 +142,8 @@ struct Loader<'a> {
 impl Loader<'_> {
     fn load(mut self) -> Loaded<Table> {
         let version = self.byte()?;
-        if version != IMAGE_VERSION {
-            return Err(self.wrong(&format!("version must be {IMAGE_VERSION} (got {version})")));
+        if !(1..=TABLE_VERSION).contains(&version) {
+            return Err(self.wrong(&format!("version must be 1 to {TABLE_VERSION} (got {version})")));
         }
         let limits = Limits(self.numbers()?);
         let flags = self.byte()?;
@@ -140,6 +159,7 @@ impl Loader<'_> {
         let looks_again = looks & LOOKS_AGAIN != 0;
         self.check(look_below > 0 || !(next_look > 0 || looks_again), "the waiter scan is active but empty")?;
         let mut table = Table::new(last_token, limits);
+        table.version = version;
         table.is_configured = flags & IS_CONFIGURED != 0;
         table.grace_until = has_grace.then_some(grace);
         table.term = term;
@@ -160,6 +180,9 @@ impl Loader<'_> {
             self.waiter(&mut table, next_look)?;
         }
         (self.what, self.number) = ("byte", self.at as u64);
+        if version >= SHARING_VERSION {
+            self.pending(&mut table)?;
+        }
         self.check(table.next_join <= next_join, "the next join number is already in use")?;
         table.next_join = next_join;
         self.check(next_look == 0 || table.next_look != NONE, "the next waiter to scan doesn't exist")?;
@@ -175,6 +198,10 @@ impl Loader<'_> {
         self.check(flags <= LEAVES + IS_BROKEN + IS_ITS_CLIENTS, "unknown flags")?;
         let mut link = Link::new(table.term, number, client, flags & LEAVES != 0);
         link.is_broken = flags & IS_BROKEN != 0;
+        if table.version >= SHARING_VERSION {
+            let label = self.text(LABEL_BYTES_MAX, "its label is too long")?.to_vec();
+            link.set_label_and_prefix(&label, self.text(KEY_BYTES_MAX, "its prefix is too long")?);
+        }
         link.is_connected = true;
         link.is_its_clients = flags & IS_ITS_CLIENTS != 0;
         let is_its_clients = link.is_its_clients;
@@ -189,20 +216,17 @@ impl Loader<'_> {
     fn ticket(&mut self, table: &mut Table) -> Loaded<()> {
         let [token, owner, request_id, client, deadline_ns, began_ns] = self.numbers()?;
         (self.what, self.number) = ("ticket", token);
-        let slots = self.keys(&mut table.keys)?;
+        let keys = self.keys_and_limit(table)?;
         self.check(self.last_token < token && token <= table.last_token, "out of order")?;
         self.last_token = token;
-        let is_held = slots.iter().any(|&slot| table.keys[slot].ticket != NONE);
-        let text = if slots.len() == 1 { "its key is already held" } else { "one of its keys is already held" };
-        self.check(!is_held, text)?;
-        table.held_keys += slots.len();
-        let keys = Names::new(&slots);
-        let ticket = Ticket { token, owner, request_id, client, deadline_ns, began_ns, keys };
-        let number = table.tickets.add(ticket);
-        for slot in slots {
-            table.keys[slot].ticket = number;
-        }
-        table.leases.add(deadline_ns, token, number);
+        let text = match keys {
+            Names::One(_) => "its key is already held",
+            Names::Shared { .. } => "its key has no room for it",
+            Names::Several(_) => "one of its keys is already held",
+        };
+        self.check(keys.slots().iter().all(|&slot| table.has_room(slot, keys.limit())), text)?;
+        self.check(table.owned(keys.slots()[0], owner, request_id) == NONE, "occurs twice")?;
+        table.add_ticket(Ticket { token, owner, request_id, client, deadline_ns, began_ns, keys });
         Ok(())
     }
 
@@ -214,8 +238,12 @@ impl Loader<'_> {
         (self.what, self.number) = ("waiter", joined);
         self.check(table.next_join <= joined && joined < AFTER_ALL, "out of order")?;
         table.next_join = joined + 1;
-        let keys = Names::new(&self.keys(&mut table.keys)?);
-        let is_there = table.waiters_of(client, request_id).any(|other| table.waiters[other].keys == keys);
+        let keys = self.keys_and_limit(table)?;
+        if let [slot] = *keys.slots() {
+            self.check(table.shared_ticket_of(slot, client, request_id) == NONE, "already holds its key")?;
+        }
+        let is_there =
+            table.waiters_of(client, request_id).any(|other| table.waiters[other].keys.slots() == keys.slots());
         self.check(!is_there, "occurs twice")?;
         let mut waiter = Waiter::new(client, request_id, keys, joined);
         waiter.lease_ms = lease_ms;
@@ -258,6 +286,29 @@ impl Loader<'_> {
         let is_its = |link: &Link| link.leaves == leaves && link.client == client;
         self.check(table.links.get(link).is_some_and(is_its), "doesn't match its connection")?;
         Ok(link)
+    }
+
+    fn pending(&mut self, table: &mut Table) -> Loaded<()> {
+        for _ in 0..self.count()? {
+            let slots = self.keys(&mut table.keys)?;
+            let is_shared = table.holders_with(table.holder(slots[0])).is_some();
+            self.check(is_shared && slots.len() == 1, "a pending key isn't shared")?;
+            self.check(table.add_pending(slots[0]), "a key is pending twice")?;
+        }
+        Ok(())
+    }
+
+    fn keys_and_limit(&mut self, table: &mut Table) -> Loaded<Names> {
+        let slots = self.keys(&mut table.keys)?;
+        let limit = if table.version >= SHARING_VERSION { wire::u16_at(self.take(2)?, 0) } else { 1 };
+        self.check(limit == 1 || (limit > 1 && slots.len() == 1), "wrong limit")?;
+        Ok(Names::new(&slots, limit))
+    }
+
+    fn text(&mut self, length_max: usize, too_long: &str) -> Loaded<&[u8]> {
+        let length = usize::from(self.byte()?);
+        self.check(length <= length_max, too_long)?;
+        self.take(length)
     }
 
     fn keys(&mut self, keys: &mut Keys) -> Loaded<Vec<u32>> {

@@ -43,16 +43,23 @@ impl Key {
 
 pub struct Slot {
     key: Key,
-    /// The ticket that holds the key, or `NONE`.
+    /// The key's oldest ticket, or `NONE`.
     pub ticket: u32,
     /// The key's queue, or `NONE` if there are no waiters.
     pub queue: u32,
 }
 
 /// The keys of a ticket or waiter, stored as slot numbers and sorted by key.
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub enum Names {
     One(u32),
+    /// One key with a limit above 1. In a ticket, `holders` is the key's entry in `Sharing::holders`.
+    /// These fields fit in the space that `Several` needs, so exclusive locks don't pay for them.
+    Shared {
+        slot: u32,
+        limit: u16,
+        holders: u32,
+    },
     /// The slice is boxed twice so that this enum has spare tag values, which the compiler can use
     /// for niche optimisation. This saves 8 bytes for each ticket stored in a slab.
     #[allow(clippy::redundant_allocation)]
@@ -60,20 +67,31 @@ pub enum Names {
 }
 
 impl Names {
-    pub fn new(slots: &[u32]) -> Self {
-        match slots {
-            [slot] => Names::One(*slot),
+    pub fn new(slots: &[u32], limit: u16) -> Self {
+        match *slots {
+            [slot] if limit == 1 => Names::One(slot),
+            [slot] => Names::Shared { slot, limit, holders: NONE },
             _ => Names::Several(Box::new(slots.into())),
         }
     }
 
     pub fn slots(&self) -> &[u32] {
         match self {
-            Names::One(slot) => std::slice::from_ref(slot),
+            Names::One(slot) | Names::Shared { slot, .. } => std::slice::from_ref(slot),
             Names::Several(slots) => slots,
         }
     }
+
+    /// How many holders the ticket or waiter tolerates, including itself.
+    pub fn limit(&self) -> u16 {
+        match *self {
+            Names::Shared { limit, .. } => limit,
+            _ => 1,
+        }
+    }
 }
+
+const _: () = assert!(size_of::<Names>() <= 16);
 
 pub struct Keys {
     slots: Slab<Slot>,

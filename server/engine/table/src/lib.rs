@@ -7,6 +7,7 @@
 // The containers are parts of `Table`. Other crates read them, but never create them.
 #![allow(clippy::len_without_is_empty, clippy::new_without_default)]
 
+mod access;
 pub mod batch;
 mod commands;
 #[rustfmt::skip]
@@ -16,10 +17,14 @@ pub mod deadlines;
 mod due;
 pub mod image;
 mod index;
+mod inspect;
 pub mod keys;
+pub mod ordered;
 pub mod queues;
+pub mod sharing;
 pub mod slab;
 mod spare;
 pub mod table;
+mod waiters;
 pub mod wire;
 mod work;

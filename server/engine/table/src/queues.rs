@@ -1,21 +1,16 @@
 //! Connections (`Link`), waiters and per-key queues.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound::{Excluded, Unbounded};
-
 use ahash::RandomState;
 
 use crate::counts::Op;
 use crate::index::Index;
 use crate::keys::Names;
+use crate::ordered::Ordered;
 use crate::slab::{Slab, NONE};
 
 /// A sentinel value for `Link::term`. It marks a connection that closed in the current term but
 /// still has waiters.
 pub const ENDED: u64 = u64::MAX;
-
-/// The maximum number of waiters in `Queue::head`.
-const HEAD_WAITERS: usize = 32;
 
 /// The initial capacity of each shard of `Requests`, so that a few hundred waiters need no more.
 const SHARD_ROOM: usize = 14;
@@ -42,6 +37,9 @@ pub struct Link {
     pub waiters: usize,
     pub first_waiter: u32,
     pub out: Vec<u8>,
+    /// The label followed by the prefix.
+    label_and_prefix: Box<[u8]>,
+    label_bytes: u8,
 }
 
 impl Link {
@@ -58,7 +56,24 @@ impl Link {
             waiters: 0,
             first_waiter: NONE,
             out: Vec::new(),
+            label_and_prefix: Box::default(),
+            label_bytes: 0,
         }
+    }
+
+    pub fn set_label_and_prefix(&mut self, label: &[u8], prefix: &[u8]) {
+        self.label_and_prefix = [label, prefix].concat().into();
+        self.label_bytes = label.len() as u8;
+    }
+
+    /// The label that inspect requests show for the client's tickets.
+    pub fn label(&self) -> &[u8] {
+        &self.label_and_prefix[..self.label_bytes.into()]
+    }
+
+    /// The bytes that every key of this connection's requests must begin with.
+    pub fn prefix(&self) -> &[u8] {
+        &self.label_and_prefix[self.label_bytes.into()..]
     }
 }
 
@@ -112,10 +127,10 @@ impl Waiter {
 
     /// The type of request that created this waiter.
     pub fn op(&self) -> Op {
-        if self.is_of_set() {
-            Op::AcquireSet
-        } else {
-            Op::Acquire
+        match self.keys {
+            Names::One(_) => Op::Acquire,
+            Names::Shared { .. } => Op::AcquireLimited,
+            Names::Several(_) => Op::AcquireSet,
         }
     }
 }
@@ -211,18 +226,14 @@ impl Requests {
 /// clients have not reconnected yet.
 #[derive(Default)]
 pub struct Queue {
-    /// The first attached waiters as (sequence number, waiter index) pairs, in arrival order. Most
-    /// queues are short, and for those a plain list is fastest.
-    head: VecDeque<(u64, u32)>,
-    /// The attached waiters that come after `head`. This is a tree, because clients can cancel or
-    /// reattach waiters in the middle of a long queue.
-    tail: BTreeMap<u64, u32>,
+    /// The attached waiters, by sequence number.
+    line: Ordered,
     pub detached: usize,
 }
 
 impl Queue {
     pub fn attached(&self) -> usize {
-        self.head.len() + self.tail.len()
+        self.line.len()
     }
 
     pub fn len(&self) -> usize {
@@ -231,44 +242,23 @@ impl Queue {
 
     /// The first attached waiter, or `NONE`.
     pub fn first(&self) -> u32 {
-        self.head.front().map_or(NONE, |&(_, waiter)| waiter)
+        self.line.first()
     }
 
     /// Iterate over the attached waiters whose sequence numbers are greater than `joined`.
     pub fn attached_after(&self, joined: u64) -> impl Iterator<Item = u32> + '_ {
-        let head = self.head.iter().filter(move |&&(other, _)| other > joined).map(|&(_, waiter)| waiter);
-        head.chain(self.tail.range((Excluded(joined), Unbounded)).map(|(_, &waiter)| waiter))
+        self.line.after(joined)
     }
 
     /// Reattach a detached waiter at its original position.
     pub fn attach(&mut self, joined: u64, waiter: u32) {
         self.detached -= 1;
-        if self.head.back().is_some_and(|&(last, _)| last > joined) {
-            self.head.insert(self.place_in_head(joined), (joined, waiter));
-            if self.head.len() > HEAD_WAITERS {
-                self.tail.extend(self.head.pop_back());
-            }
-        } else if self.head.len() < HEAD_WAITERS {
-            self.head.push_back((joined, waiter));
-        } else {
-            self.tail.insert(joined, waiter);
-        }
+        self.line.insert(joined, waiter);
     }
 
     /// Mark a waiter as detached. It can later be reattached at the same position.
     pub fn detach(&mut self, joined: u64) {
         self.detached += 1;
-        if self.head.front().is_some_and(|&(first, _)| first == joined) {
-            self.head.pop_front();
-        } else if self.tail.remove(&joined).is_none() {
-            self.head.remove(self.place_in_head(joined));
-        }
-        if !self.tail.is_empty() && self.head.len() < HEAD_WAITERS {
-            self.head.extend(self.tail.pop_first());
-        }
-    }
-
-    fn place_in_head(&self, joined: u64) -> usize {
-        self.head.partition_point(|&(other, _)| other < joined)
+        self.line.remove(joined);
     }
 }

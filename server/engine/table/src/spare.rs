@@ -1,6 +1,7 @@
 //! Keeps a bounded number of emptied buffers, so that steady traffic needs no allocations.
 
 use crate::queues::Queue;
+use crate::sharing::Holders;
 
 const QUEUES_MAX: usize = 512;
 const LARGE_REPLIES_MAX: usize = 64;
@@ -14,6 +15,7 @@ pub struct Spare {
     /// The connection of each run in a batch.
     pub run_links: Vec<u32>,
     queues: Vec<Queue>,
+    holders: Vec<Holders>,
     large_replies: Vec<Vec<u8>>,
 }
 
@@ -26,6 +28,17 @@ impl Spare {
     pub fn keep_queue(&mut self, queue: Queue) {
         if self.queues.len() < QUEUES_MAX {
             self.queues.push(queue);
+        }
+    }
+
+    pub fn take_holders(&mut self) -> Holders {
+        self.holders.pop().unwrap_or_default()
+    }
+
+    /// Keep an empty list of holders for reuse.
+    pub fn keep_holders(&mut self, holders: Holders) {
+        if self.holders.len() < QUEUES_MAX {
+            self.holders.push(holders);
         }
     }
 

@@ -1,21 +1,26 @@
-//! The lock table's state and state transitions.
+//! The lock table's state, its connections and its tickets.
 //!
-//! This is the same state machine as `ticketing_server/table/python/state.py`, which explains the
+//! This is the same state machine as `ticketing_server/table/python`, which explains the
 //! rationale for the rules. The comments here cover only implementation details. The tests in
 //! `tests/native/` check that the two implementations behave identically.
 
 use ahash::{HashMap, HashMapExt};
 
-use crate::constants_gen::{DROP_LEASE_OVER, DROP_OTHER_CLIENT, WAIT_MS_FOREVER};
-use crate::counts::{Answer, Counts, End, Event, Op};
+use crate::constants_gen::{DROP_LEASE_OVER, DROP_OTHER_CLIENT};
+use crate::counts::{Counts, End, Event};
 use crate::deadlines::Deadlines;
 use crate::keys::{Keys, Names};
 use crate::queues::{Line, Link, Queue, Requests, Waiter};
+use crate::sharing::Sharing;
 use crate::slab::{Slab, NONE};
 use crate::spare::Spare;
 use crate::wire;
 
 pub const MS: u64 = 1_000_000;
+/// The latest version of the table's rules, as in `protocol/limits.py`.
+pub const TABLE_VERSION: u8 = 2;
+/// The table version that adds limits, inspect requests, labels and key prefixes.
+pub const SHARING_VERSION: u8 = 2;
 
 /// The limits, in the same order as in `protocol/limits.py`.
 #[derive(Clone, Copy, PartialEq)]
@@ -66,6 +71,7 @@ pub struct Table {
     pub waiters: Slab<Waiter>,
     pub line: Line,
     pub waiting: Requests,
+    pub sharing: Sharing,
     pub links: Slab<Link>,
     /// The current term's connections, keyed by connection number.
     pub connections: HashMap<u64, u32>,
@@ -79,10 +85,13 @@ pub struct Table {
     pub counts: Counts,
     pub limits: Limits,
     pub is_configured: bool,
+    /// The version of the rules and of the image. It never falls.
+    pub version: u8,
     pub term: u64,
     pub first_token: u64,
     pub last_token: u64,
     pub next_join: u64,
+    /// Each shared ticket counts as one held key.
     pub held_keys: usize,
     pub waiting_sets: usize,
     /// The number of waiters that have a timeout.
@@ -116,6 +125,7 @@ impl Table {
             waiters: Slab::new(),
             line: Line::new(),
             waiting: Requests::new(),
+            sharing: Sharing::new(),
             links: Slab::new(),
             connections: HashMap::new(),
             clients: HashMap::new(),
@@ -124,6 +134,7 @@ impl Table {
             counts: Counts::default(),
             limits,
             is_configured: false,
+            version: 1,
             term: 0,
             first_token: last_token.wrapping_add(1),
             last_token,
@@ -169,7 +180,19 @@ impl Table {
         }
     }
 
-    fn add_to_link(&mut self, number: u32, link: u32) {
+    /// Discard all pending replies, and remove connections that are no longer referenced.
+    pub fn forget_replies(&mut self) {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        for link in dirty.drain(..) {
+            let it = &mut self.links[link];
+            it.is_dirty = false;
+            self.spare.clear_replies(&mut it.out);
+            self.settle_link(link);
+        }
+        self.dirty = dirty;
+    }
+
+    pub(crate) fn add_to_link(&mut self, number: u32, link: u32) {
         let first = self.links[link].first_waiter;
         if first != NONE {
             self.waiters[first].before_of_link = number;
@@ -183,7 +206,7 @@ impl Table {
         self.attached += 1;
     }
 
-    fn remove_from_link(&mut self, number: u32) {
+    pub(crate) fn remove_from_link(&mut self, number: u32) {
         let waiter = &mut self.waiters[number];
         let (link, before, next) = (waiter.link, waiter.before_of_link, waiter.next_of_link);
         waiter.link = NONE;
@@ -206,31 +229,63 @@ impl Table {
 
     // Tickets
 
+    /// Return the oldest ticket of the key in `slot`, or `NONE`. The slot may be `NONE` too.
+    #[inline(always)]
+    pub fn holder(&self, slot: u32) -> u32 {
+        self.keys.get(slot).map_or(NONE, |slot| slot.ticket)
+    }
+
+    /// Return a key's oldest ticket, or `NONE`.
+    pub fn ticket_of(&self, key: &[u8]) -> u32 {
+        self.holder(self.keys.find(key))
+    }
+
+    /// Return the ticket with this token if it holds the key in `slot`, otherwise `NONE`.
+    #[inline(always)]
+    pub(crate) fn held(&self, slot: u32, token: u64) -> u32 {
+        let oldest = self.holder(slot);
+        if oldest == NONE || self.tickets[oldest].token == token {
+            return oldest;
+        }
+        self.holders_with(oldest).map_or(NONE, |holders| holders.tickets.get(token))
+    }
+
+    /// Return the ticket that this request got for the key in `slot`, or `NONE`.
+    #[inline(always)]
+    pub(crate) fn owned(&self, slot: u32, client: u64, request_id: u64) -> u32 {
+        let oldest = self.holder(slot);
+        match self.tickets.get(oldest) {
+            Some(ticket) if ticket.owner == client && ticket.request_id == request_id => oldest,
+            Some(Ticket { keys: Names::Shared { .. }, .. }) => self.shared_ticket_of(slot, client, request_id),
+            _ => NONE,
+        }
+    }
+
     pub fn lease_end(&self, ticket: u32) -> u64 {
         self.tickets[ticket].deadline_ns.max(self.leases.floor_ns)
     }
 
-    /// Create a ticket for the given keys, which must be free, and return its token.
+    /// Create a ticket for the given keys, which must have room for it, and return its token.
     #[inline(always)]
     pub fn hold(&mut self, keys: Names, client: u64, request_id: u64, lease_ms: u32, now: u64) -> u64 {
         let token = self.last_token.checked_add(1).expect("all tokens have been used");
         self.last_token = token;
         let deadline_ns = now + u64::from(lease_ms) * MS;
+        self.add_ticket(Ticket { token, owner: client, request_id, client, deadline_ns, began_ns: now, keys });
+        token
+    }
+
+    #[inline(always)]
+    pub(crate) fn add_ticket(&mut self, ticket: Ticket) {
+        let (token, deadline_ns, keys) = (ticket.token, ticket.deadline_ns, ticket.keys.clone());
         self.held_keys += keys.slots().len();
-        let number = self.tickets.add(Ticket {
-            token,
-            owner: client,
-            request_id,
-            client,
-            deadline_ns,
-            began_ns: now,
-            keys: keys.clone(),
-        });
-        for &slot in keys.slots() {
-            self.keys[slot].ticket = number;
+        let number = self.tickets.add(ticket);
+        match keys {
+            Names::One(slot) => self.keys[slot].ticket = number,
+            Names::Shared { slot, limit, .. } => self.add_holder(number, slot, limit),
+            Names::Several(slots) => slots.iter().for_each(|&slot| self.keys[slot].ticket = number),
         }
         self.leases.add(deadline_ns, token, number);
-        token
     }
 
     pub fn set_lease_end(&mut self, number: u32, deadline_ns: u64) {
@@ -248,8 +303,9 @@ impl Table {
         let slots = ticket.keys.slots();
         self.work += slots.len();
         self.held_keys -= slots.len();
-        for &slot in slots {
-            self.keys[slot].ticket = NONE;
+        match ticket.keys {
+            Names::Shared { .. } => self.remove_holder(number, &ticket),
+            _ => slots.iter().for_each(|&slot| self.keys[slot].ticket = NONE),
         }
         self.counts.ended[reason as usize] += 1;
         self.counts.hold.add(now.saturating_sub(ticket.began_ns));
@@ -293,204 +349,5 @@ impl Table {
             let held_ns = now.saturating_sub(ticket.began_ns);
             Event::Ended(name, names, ticket.token, ticket.client, held_ns)
         });
-    }
-
-    // Waiters
-
-    /// Add a waiter to the back of the queue for each of its keys. The waiter is not yet attached
-    /// to a connection.
-    #[inline(always)]
-    pub fn take_place(&mut self, waiter: Waiter) -> u32 {
-        self.work += waiter.keys.slots().len();
-        self.waiting_sets += usize::from(waiter.is_of_set());
-        self.detached += 1;
-        for &slot in waiter.keys.slots() {
-            if self.keys[slot].queue == NONE {
-                self.keys[slot].queue = self.queues.add(self.spare.take_queue());
-            }
-            self.queues[self.keys[slot].queue].detached += 1;
-        }
-        let number = self.waiters.add(waiter);
-        self.waiting.add(&mut self.waiters, number);
-        self.line.add(&mut self.waiters, number);
-        number
-    }
-
-    /// Return the waiters with this client id and request id.
-    pub fn waiters_of(&self, client: u64, request_id: u64) -> impl Iterator<Item = u32> + '_ {
-        std::iter::successors(self.waiting.first((client, request_id)), |&number| {
-            let next = self.waiters[number].next_of_request;
-            (next != NONE).then_some(next)
-        })
-    }
-
-    /// Attach a detached waiter to a connection.
-    pub fn take_part(&mut self, number: u32, link: u32) {
-        let waiter = &self.waiters[number];
-        for &slot in waiter.keys.slots() {
-            self.queues[self.keys[slot].queue].attach(waiter.joined, number);
-        }
-        self.detached -= 1;
-        self.add_to_link(number, link);
-    }
-
-    /// Attach a waiter, using the wait timeout and lease from its latest acquire request.
-    pub fn enter(&mut self, number: u32, link: u32, wait_ms: u32, lease_ms: u32, now: u64) {
-        let waiter = &mut self.waiters[number];
-        waiter.lease_ms = lease_ms;
-        waiter.arrived_ns = now;
-        waiter.grace_end_ns = None;
-        self.timed_waiters -= usize::from(waiter.wait_end_ns.take().is_some());
-        if wait_ms != WAIT_MS_FOREVER {
-            self.set_wait(number, now + u64::from(wait_ms) * MS);
-        }
-        if self.waiters[number].link == NONE {
-            self.take_part(number, link);
-        } else {
-            // The waiter keeps its place in the queues.
-            self.remove_from_link(number);
-            self.add_to_link(number, link);
-        }
-    }
-
-    /// Set the timeout of a waiter that has none.
-    pub fn set_wait(&mut self, number: u32, end_ns: u64) {
-        let waiter = &mut self.waiters[number];
-        waiter.wait_end_ns = Some(end_ns);
-        self.timed_waiters += 1;
-        self.waits.add(end_ns, waiter.joined, number);
-    }
-
-    pub fn set_grace(&mut self, number: u32, end_ns: u64) {
-        let waiter = &mut self.waiters[number];
-        waiter.grace_end_ns = Some(end_ns);
-        self.graces.add(end_ns, waiter.joined, number);
-    }
-
-    fn pass_over(&mut self, number: u32) {
-        let waiter = &self.waiters[number];
-        for &slot in waiter.keys.slots() {
-            self.queues[self.keys[slot].queue].detach(waiter.joined);
-        }
-        self.detached += 1;
-        self.remove_from_link(number);
-    }
-
-    /// Detach a waiter, and return its keys.
-    pub fn detach(&mut self, number: u32, now: u64) -> Names {
-        let keys = self.waiters[number].keys.clone();
-        self.work += keys.slots().len();
-        self.pass_over(number);
-        let grace_ns = self.limits.reattach_grace_ms().saturating_mul(MS);
-        self.set_grace(number, now.saturating_add(grace_ns));
-        keys
-    }
-
-    /// Remove a waiter and return it. The caller must pass its keys to `hand_on` or `settle`.
-    #[inline(always)]
-    pub fn leave(&mut self, number: u32) -> Waiter {
-        if self.waiters[number].link != NONE {
-            self.pass_over(number);
-        }
-        self.line.remove(&mut self.waiters, number);
-        self.waiting.remove(&mut self.waiters, number);
-        let waiter = self.waiters.remove(number);
-        self.work += waiter.keys.slots().len();
-        self.detached -= 1;
-        self.waiting_sets -= usize::from(waiter.is_of_set());
-        self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
-        if self.next_look == number {
-            self.next_look = waiter.after;
-        }
-        for &slot in waiter.keys.slots() {
-            let queue = self.keys[slot].queue;
-            self.queues[queue].detached -= 1;
-            if self.queues[queue].len() == 0 {
-                self.spare.keep_queue(self.queues.remove(queue));
-                self.keys[slot].queue = NONE;
-            }
-        }
-        waiter
-    }
-
-    /// Remove the table entries for keys that are free and have no waiters.
-    pub fn settle(&mut self, slots: &[u32]) {
-        for &slot in slots {
-            self.keys.settle(slot);
-        }
-    }
-
-    pub fn time_out(&mut self, number: u32, now: u64) {
-        let link = self.waiters[number].link;
-        self.touch(link);
-        let waiter = self.leave(number);
-        wire::reply(&mut self.links[link].out, wire::TIMED_OUT, waiter.request_id, &[]);
-        self.counts.count(waiter.op(), Answer::TimedOut);
-        self.counts.waits[1].add(now.saturating_sub(waiter.arrived_ns));
-        self.hand_on(waiter.keys.slots(), now);
-    }
-
-    pub fn is_held_back(&self, waiter: &Waiter) -> bool {
-        waiter.link != NONE && self.links[waiter.link].term != self.term
-    }
-
-    pub fn can_be_granted(&self, number: u32) -> bool {
-        let waiter = &self.waiters[number];
-        self.grace_until.is_none()
-            && waiter.link != NONE
-            && !self.is_held_back(waiter)
-            && waiter.keys.slots().iter().all(|&slot| {
-                let slot = &self.keys[slot];
-                slot.ticket == NONE && self.queues[slot.queue].first() == number
-            })
-    }
-
-    /// Grant keys to eligible waiters in arrival order. Then remove the table entries for keys that
-    /// are no longer in use.
-    pub fn hand_on(&mut self, slots: &[u32], now: u64) {
-        let first_of = |slot: u32| {
-            let slot = self.keys.get(slot)?;
-            if slot.ticket != NONE || slot.queue == NONE {
-                return None;
-            }
-            let first = self.queues[slot.queue].first();
-            (first != NONE).then(|| (self.waiters[first].joined, first))
-        };
-        if let [slot] = slots {
-            if let Some((_, first)) = first_of(*slot) {
-                if self.can_be_granted(first) {
-                    self.grant(first, now);
-                }
-            }
-        } else {
-            let mut firsts: Vec<_> = slots.iter().filter_map(|&slot| first_of(slot)).collect();
-            firsts.sort_unstable();
-            firsts.dedup();
-            for (_, first) in firsts {
-                if self.can_be_granted(first) {
-                    self.grant(first, now);
-                }
-            }
-        }
-        self.settle(slots);
-    }
-
-    pub fn grant(&mut self, number: u32, now: u64) {
-        let link = self.waiters[number].link;
-        self.touch(link);
-        let waiter = self.leave(number);
-        let (op, waited_ns) = (waiter.op(), now.saturating_sub(waiter.arrived_ns));
-        let token = self.hold(waiter.keys, waiter.client, waiter.request_id, waiter.lease_ms, now);
-        let waited_ms = u32::try_from(waited_ns / MS).unwrap_or(u32::MAX);
-        wire::granted(&mut self.links[link].out, waiter.request_id, token, waited_ms);
-        self.counts.count(op, Answer::Granted);
-        self.counts.handoffs += 1;
-        self.counts.waits[0].add(waited_ns);
-    }
-
-    pub fn overloaded(&mut self, link: u32, op: Op, request_id: u64, resource: &'static str, limit: u64) {
-        wire::reply(&mut self.links[link].out, wire::OVERLOADED, request_id, &[]);
-        self.counts.count(op, Answer::Overloaded);
-        self.counts.tell(|| Event::Limit(resource, limit));
     }
 }

@@ -1,11 +1,12 @@
-//! Parses requests from version 4 frames and from log entries, and encodes replies.
+//! Parses requests from version 4 and 5 frames and from log entries, and encodes replies.
 
-use crate::constants_gen::{client_body_bytes, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN};
+use crate::constants_gen::{client_body_bytes, HOLDER_LIMIT_MIN, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN};
 pub use crate::constants_gen::{
-    HEADER_BYTES, OP_ACQUIRE as ACQUIRE, OP_ACQUIRE_SET as ACQUIRE_SET, OP_CANCEL as CANCEL, OP_EXTEND as EXTEND,
-    OP_PING as PING, OP_RELEASE as RELEASE, REPLY_CANCELLED as CANCELLED, REPLY_DROPPED as DROPPED,
-    REPLY_EXTENDED as EXTENDED, REPLY_GRANTED as GRANTED, REPLY_NOT_HELD as NOT_HELD, REPLY_OVERLOADED as OVERLOADED,
-    REPLY_RELEASED as RELEASED, REPLY_TIMED_OUT as TIMED_OUT, SET_KEYS_MAX,
+    HEADER_BYTES, OP_ACQUIRE as ACQUIRE, OP_ACQUIRE_LIMITED as ACQUIRE_LIMITED, OP_ACQUIRE_SET as ACQUIRE_SET,
+    OP_CANCEL as CANCEL, OP_EXTEND as EXTEND, OP_INSPECT as INSPECT, OP_PING as PING, OP_RELEASE as RELEASE,
+    REPLY_CANCELLED as CANCELLED, REPLY_DROPPED as DROPPED, REPLY_EXTENDED as EXTENDED, REPLY_GRANTED as GRANTED,
+    REPLY_NOT_HELD as NOT_HELD, REPLY_OVERLOADED as OVERLOADED, REPLY_RELEASED as RELEASED,
+    REPLY_TIMED_OUT as TIMED_OUT, SET_KEYS_MAX,
 };
 
 // These codes are not part of the protocol. They match those in `protocol/commands.py`.
@@ -17,12 +18,14 @@ pub const DISCONNECT: u8 = 2;
 pub const FORCE_RELEASE: u8 = 4;
 pub const OTHER_KEYS: u8 = 1;
 
-/// The size of the two 64-bit fields at the start of every request except a ping.
+/// The size of the two 64-bit fields at the start of every request except ping and inspect.
 const FIXED: usize = 16;
+pub const LEASE_BYTES: usize = 4;
+pub const LIMIT_BYTES: usize = 2;
 
 /// A parsed request. `tail` is the range of the payload that contains the key. For an extend
-/// request, the range contains the lease and the key. For a set, it contains the key count and the
-/// keys.
+/// request, the lease comes before the key, and for an acquire_limited request, the limit does. For
+/// a set, the range contains the key count and the keys.
 #[derive(Clone, Copy)]
 pub struct Command {
     pub op: u8,
@@ -40,10 +43,27 @@ impl Command {
     pub fn tail<'a>(&self, payload: &'a [u8]) -> &'a [u8] {
         &payload[self.tail.0 as usize..self.tail.1 as usize]
     }
+
+    /// Iterate over the keys that the request names.
+    pub fn keys<'a>(&self, payload: &'a [u8]) -> impl Iterator<Item = &'a [u8]> + Clone {
+        let tail = self.tail(payload);
+        let (one, set): (_, &[u8]) = match self.op {
+            CONNECT | DISCONNECT => (None, &[0]),
+            ACQUIRE_SET | RELEASE_KEYS => (None, tail),
+            EXTEND => (Some(&tail[LEASE_BYTES..]), &[0]),
+            ACQUIRE_LIMITED => (Some(&tail[LIMIT_BYTES..]), &[0]),
+            _ => (Some(tail), &[0]),
+        };
+        one.into_iter().chain(keys(set))
+    }
 }
 
 pub fn u64_at(data: &[u8], at: usize) -> u64 {
     u64::from_be_bytes(data[at..at + 8].try_into().expect("a slice of 8 bytes"))
+}
+
+pub fn u16_at(data: &[u8], at: usize) -> u16 {
+    u16::from_be_bytes([data[at], data[at + 1]])
 }
 
 pub fn u32_at(data: &[u8], at: usize) -> u32 {
@@ -63,15 +83,37 @@ pub enum Frame {
 /// The length of a ping frame, including its header.
 pub const PING_FRAME: usize = HEADER_BYTES + size_of::<u64>();
 
-/// Parse the first frame in `data[at..end]`.
+/// Whether a request needs protocol version 5, and a table of `SHARING_VERSION`.
+pub fn is_sharing_op(op: u8) -> bool {
+    op == ACQUIRE_LIMITED || op == INSPECT
+}
+
+/// Parse the first frame in `data[at..end]`. Without `may_share`, the ops of version 5 are invalid.
 #[inline(always)]
-pub fn frame(data: &[u8], at: usize, end: usize) -> Frame {
+pub fn frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
+    // Nearly all frames take this shortcut.
+    if let Some((head, rest)) = data[at..end].split_first_chunk::<{ HEADER_BYTES + FIXED }>() {
+        let (op, key_bytes) = (head[0], usize::from(u16_at(head, 1)).wrapping_sub(FIXED));
+        if (op == ACQUIRE || op == RELEASE) && (1..=KEY_BYTES_MAX).contains(&key_bytes) && key_bytes <= rest.len() {
+            let (request_id, word, key) = (u64_at(head, HEADER_BYTES), u64_at(head, HEADER_BYTES + 8), at + head.len());
+            let command = Command { op, request_id, word, tail: (key as u32, (key + key_bytes) as u32) };
+            return Frame::Request(command, head.len() + key_bytes);
+        }
+    }
+    any_frame(data, at, end, may_share)
+}
+
+#[inline(always)]
+fn any_frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
     let left = end - at;
     if left == 0 {
         return Frame::Incomplete;
     }
     let op = data[at];
     let Some((low, high)) = client_body_bytes(op) else { return Frame::Invalid };
+    if is_sharing_op(op) && !may_share {
+        return Frame::Invalid;
+    }
     if left < HEADER_BYTES {
         return Frame::Incomplete;
     }
@@ -87,16 +129,15 @@ pub fn frame(data: &[u8], at: usize, end: usize) -> Frame {
     if op == PING {
         return Frame::Ping(u64_at(data, body));
     }
-    let tail = body + FIXED..body + length;
+    let (word, tail) = if op == INSPECT { (0, body + 8) } else { (u64_at(data, body + 8), body + FIXED) };
+    let tail = tail..body + length;
+    if op == ACQUIRE_LIMITED && u16_at(data, tail.start) < HOLDER_LIMIT_MIN {
+        return Frame::Invalid;
+    }
     if op == ACQUIRE_SET && !(usize::from(data[tail.start]) >= SET_KEYS_MIN && are_keys(&data[tail.clone()])) {
         return Frame::Invalid;
     }
-    let command = Command {
-        op,
-        request_id: u64_at(data, body),
-        word: u64_at(data, body + 8),
-        tail: (tail.start as u32, tail.end as u32),
-    };
+    let command = Command { op, request_id: u64_at(data, body), word, tail: (tail.start as u32, tail.end as u32) };
     Frame::Request(command, HEADER_BYTES + length)
 }
 
@@ -119,7 +160,7 @@ pub fn are_keys(tail: &[u8]) -> bool {
 }
 
 /// Iterate over the keys of an encoded set, which must have been validated with `are_keys`.
-pub fn keys(tail: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn keys(tail: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     let mut rest = &tail[1..];
     std::iter::from_fn(move || {
         let (&length, more) = rest.split_first()?;
@@ -130,9 +171,9 @@ pub fn keys(tail: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Parse the frames in `data[at..end]`, skipping pings. Return false if any frame is invalid.
-pub fn read_frames(data: &[u8], mut at: usize, end: usize, commands: &mut Vec<Command>) -> bool {
+pub fn read_frames(data: &[u8], mut at: usize, end: usize, may_share: bool, commands: &mut Vec<Command>) -> bool {
     while at < end {
-        match frame(data, at, end) {
+        match frame(data, at, end, may_share) {
             Frame::Request(command, length) => {
                 commands.push(command);
                 at += length;
@@ -180,17 +221,21 @@ pub fn read_version_3(data: &[u8], mut at: usize, end: usize, commands: &mut Vec
 /// fields.
 #[inline(always)]
 pub fn reply(out: &mut Vec<u8>, op: u8, id: u64, more: &[u8]) {
-    out.extend_from_slice(&[op, 0, 8 + more.len() as u8]);
-    out.extend_from_slice(&id.to_be_bytes());
+    let mut frame = [op, 0, 8 + more.len() as u8, 0, 0, 0, 0, 0, 0, 0, 0];
+    frame[HEADER_BYTES..].copy_from_slice(&id.to_be_bytes());
+    out.extend_from_slice(&frame);
     out.extend_from_slice(more);
 }
 
 /// Append a `granted` reply to `out`.
+#[inline(always)]
 pub fn granted(out: &mut Vec<u8>, request_id: u64, token: u64, waited_ms: u32) {
-    out.extend_from_slice(&[GRANTED, 0, 20]);
-    out.extend_from_slice(&request_id.to_be_bytes());
-    out.extend_from_slice(&token.to_be_bytes());
-    out.extend_from_slice(&waited_ms.to_be_bytes());
+    let mut frame = [0; HEADER_BYTES + 20];
+    frame[..3].copy_from_slice(&[GRANTED, 0, 20]);
+    frame[3..11].copy_from_slice(&request_id.to_be_bytes());
+    frame[11..19].copy_from_slice(&token.to_be_bytes());
+    frame[19..].copy_from_slice(&waited_ms.to_be_bytes());
+    out.extend_from_slice(&frame);
 }
 
 /// Append an error reply for the given request to `out`.

@@ -1,5 +1,7 @@
 //! Estimates the cost of executing requests. See `ticketing_server/table/python/work.py`.
 
+use crate::inspect::WORK_PER_INSPECT;
+use crate::keys::Names;
 use crate::slab::NONE;
 use crate::table::Table;
 use crate::wire::{self, Command, SET_KEYS_MAX};
@@ -26,6 +28,8 @@ impl Table {
         match command.op {
             wire::ACQUIRE if command.word >> 32 != 0 && self.keys.find(tail) != NONE => JOIN_COST,
             wire::ACQUIRE_SET => JOIN_COST + usize::from(tail[0]),
+            wire::ACQUIRE_LIMITED => JOIN_COST,
+            wire::INSPECT => WORK_PER_INSPECT,
             wire::RELEASE => 1 + self.cost_of_release(tail),
             wire::RELEASE_KEYS => 1 + wire::keys(tail).next().map_or(0, |key| self.cost_of_release(key)),
             wire::CANCEL => {
@@ -38,15 +42,15 @@ impl Table {
 
     fn cost_of_release(&self, key: &[u8]) -> usize {
         let Some(ticket) = self.tickets.get(self.ticket_of(key)) else { return 0 };
-        match ticket.keys.slots() {
-            &[slot] if self.keys[slot].queue == NONE => 0,
-            slots => slots.iter().map(|&slot| self.cost_of_next(slot)).sum(),
+        match &ticket.keys {
+            &Names::One(slot) if self.keys[slot].queue == NONE => 0,
+            keys => keys.slots().iter().map(|&slot| self.cost_of_next(slot)).sum(),
         }
     }
 
     /// Return the cost of releasing a key and granting it to its first waiter.
     fn cost_of_next(&self, slot: u32) -> usize {
-        let first = self.queues.get(self.keys[slot].queue).and_then(|queue| self.waiters.get(queue.first()));
+        let first = self.waiters.get(self.first_waiter(slot));
         1 + first.map_or(0, |waiter| waiter.keys.slots().len())
     }
 
@@ -54,7 +58,8 @@ impl Table {
     /// the queue.
     fn cost_behind(&self, slot: u32) -> usize {
         let slot = &self.keys[slot];
-        if slot.ticket != NONE || self.queues[slot.queue].attached() < 2 {
+        let is_exclusive = slot.ticket != NONE && self.holders_with(slot.ticket).is_none();
+        if is_exclusive || self.queues[slot.queue].attached() < 2 {
             0
         } else if self.waiting_sets > 0 {
             SET_KEYS_MAX

@@ -44,7 +44,7 @@ impl Refusal {
 }
 
 pub fn greeting(nonce: &[u8]) -> Greeting {
-    let fields = [PROTOCOL_VERSION, PROTOCOL_VERSION, MODE_STANDALONE, SLOT_STANDALONE];
+    let fields = [PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MIN, MODE_STANDALONE, SLOT_STANDALONE];
     [GREETING_MAGIC, &fields, nonce].concat().try_into().expect("a nonce of 16 bytes")
 }
 
@@ -63,8 +63,8 @@ impl<'a> Hello<'a> {
         if !(low..=high).contains(&length) {
             return bad(&format!("length of hello must be {low} to {high}"));
         }
-        if rest.first().is_some_and(|&version| version != PROTOCOL_VERSION) {
-            return Err(Refusal::new(ERROR_BAD_VERSION, format!("version must be {PROTOCOL_VERSION}")));
+        if rest.first().is_some_and(|&version| version != PROTOCOL_VERSION_MIN) {
+            return Err(Refusal::new(ERROR_BAD_VERSION, format!("version must be {PROTOCOL_VERSION_MIN}")));
         }
         let Some((body, after)) = rest.split_at_checked(length) else { return Ok(None) };
         if !body[LABEL_AT..].iter().all(u8::is_ascii_graphic) {
@@ -116,7 +116,8 @@ fn split_header(data: &[u8]) -> Option<(usize, &[u8])> {
 pub fn explain(data: &[u8]) -> Refusal {
     let bad = |text: String| Refusal::new(ERROR_BAD_FRAME, text);
     let op = data[0];
-    let (Some((low, high)), Some((length, rest))) = (client_body_bytes(op), split_header(data)) else {
+    let bounds = client_body_bytes(op).filter(|_| !wire::is_sharing_op(op));
+    let (Some((low, high)), Some((length, rest))) = (bounds, split_header(data)) else {
         return bad(format!("op must be one of H A S R X C P (got 0x{op:02X})"));
     };
     let name = match op {

@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write};
 
-use ticketing_table::constants_gen::{error, ERROR_LEASE_TOO_LONG, PROTOCOL_VERSION};
+use ticketing_table::constants_gen::{error, ERROR_LEASE_TOO_LONG, PROTOCOL_VERSION_MIN};
 use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
 use ticketing_table::table::Table;
 
@@ -158,7 +158,7 @@ fn connections<S>(page: &mut Page, engine: &Engine<S>) {
     let errors = (0..=u8::MAX).filter_map(|code| Some((error(code)?.0, errors.get(&code).copied().unwrap_or(0))));
     page.counter("ticketing_errors_total", "Errors sent to clients.").by("code", errors);
     page.gauge("ticketing_connections", "Connected clients.");
-    let protocol = PROTOCOL_VERSION.to_string();
+    let protocol = PROTOCOL_VERSION_MIN.to_string();
     for (&(transport, language), count) in counters.welcomed.iter().filter(|(_, &count)| count > 0) {
         page.sample("", &[("language", language), ("protocol", &protocol), ("transport", transport)], count);
     }

@@ -197,7 +197,7 @@ impl<S> Engine<S> {
         let connection = &mut self.connections[slot];
         connection.heard_ns = now;
         let (before, runs) = (connection.out.len(), self.batch.runs.len());
-        if !self.batch.feed(connection.number, data, &mut connection.rest, &mut connection.out) {
+        if !self.batch.feed(connection.number, false, data, &mut connection.rest, &mut connection.out) {
             let refusal = frames::explain(&connection.rest);
             self.refuse(slot, refusal, now);
         } else if connection.out.len() > before {
@@ -252,7 +252,7 @@ impl<S> Engine<S> {
         connection.identity = Some(Identity { client, hello_number, label: hello.label(), secret });
         (connection.state, connection.heard_ns) = (State::Open, now);
         *self.counters.welcomed.entry(connection.kind()).or_default() += 1;
-        self.batch.push(connection.number, batch::CONNECT, &[&client.to_be_bytes(), &[0]]).expect("a valid run");
+        self.batch.connect(connection.number, client, b"", b"").expect("a valid run");
         self.log.limited(now, Level::Debug, "connected", "", || connection.fields());
         self.set_timer(slot, now + self.silence_ns());
         self.announce(slot);

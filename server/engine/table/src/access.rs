@@ -1,0 +1,53 @@
+//! Checks keys against a connection's prefix. See `ticketing_server/table/python/access.py`.
+
+use std::fmt::Write;
+
+use crate::constants_gen::{ERROR_FORBIDDEN, ERROR_TEXT_BYTES_MAX};
+use crate::counts::{Answer, Op};
+use crate::keys::Names;
+use crate::table::Table;
+use crate::wire::{self, Command};
+
+impl Table {
+    /// Answer a request with `forbidden` if it names a key outside the prefix, and say if it does.
+    pub(crate) fn forbids(&mut self, link: u32, command: &Command, data: &[u8]) -> bool {
+        let prefix = self.links[link].prefix();
+        if command.keys(data).all(|key| key.starts_with(prefix)) {
+            return false;
+        }
+        let is_set = command.keys(data).count() > 1;
+        let op = match command.op {
+            wire::ACQUIRE_SET if is_set => Op::AcquireSet,
+            wire::RELEASE_KEYS if is_set => Op::ReleaseSet,
+            wire::ACQUIRE | wire::ACQUIRE_SET => Op::Acquire,
+            wire::RELEASE | wire::RELEASE_KEYS => Op::Release,
+            wire::ACQUIRE_LIMITED => Op::AcquireLimited,
+            wire::EXTEND => Op::Extend,
+            wire::CANCEL => Op::Cancel,
+            _ => Op::Inspect,
+        };
+        self.forbid(link, op, command.request_id);
+        true
+    }
+
+    /// Whether a set has a key outside the prefix. `forbids` has checked the key that was named.
+    pub(crate) fn is_outside(&self, link: u32, keys: &Names) -> bool {
+        let Names::Several(slots) = keys else { return false };
+        let prefix = self.links[link].prefix();
+        !prefix.is_empty() && !slots.iter().all(|&slot| self.keys.bytes(slot).starts_with(prefix))
+    }
+
+    pub(crate) fn forbid(&mut self, link: u32, op: Op, request_id: u64) {
+        let mut text = String::from("this secret may use only keys that begin with ");
+        for &byte in self.links[link].prefix() {
+            match byte {
+                b' '..=b'~' => text.push(byte.into()),
+                _ => write!(text, "%{byte:02X}").expect("a string accepts all text"),
+            }
+        }
+        text.truncate(ERROR_TEXT_BYTES_MAX);
+        wire::error(&mut self.links[link].out, ERROR_FORBIDDEN, &text, request_id);
+        self.counts.count(op, Answer::Error);
+        self.counts.forbidden += 1;
+    }
+}

@@ -1,0 +1,76 @@
+//! An ordered map for a key's waiters or holders.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use crate::slab::NONE;
+
+/// The maximum number of items in `Ordered::head`.
+const HEAD_ITEMS: usize = 32;
+
+/// Waiters by sequence number, or tickets by token.
+#[derive(Default)]
+pub struct Ordered {
+    /// The first items. Most keys have few, and for those a plain list is fastest.
+    head: VecDeque<(u64, u32)>,
+    /// The items that come after `head`. This is a tree, because clients can add and remove items in
+    /// the middle of a long queue.
+    tail: BTreeMap<u64, u32>,
+}
+
+impl Ordered {
+    pub fn len(&self) -> usize {
+        self.head.len() + self.tail.len()
+    }
+
+    /// The first item, or `NONE`.
+    pub fn first(&self) -> u32 {
+        self.head.front().map_or(NONE, |&(_, item)| item)
+    }
+
+    /// The item with this order, or `NONE`.
+    pub fn get(&self, order: u64) -> u32 {
+        match self.head.get(self.place_in_head(order)) {
+            Some(&(other, item)) if other == order => item,
+            Some(_) => NONE,
+            None => self.tail.get(&order).copied().unwrap_or(NONE),
+        }
+    }
+
+    /// Iterate over the items whose order is greater than `order`.
+    pub fn after(&self, order: u64) -> impl Iterator<Item = u32> + '_ {
+        let head = self.head.iter().filter(move |&&(other, _)| other > order).map(|&(_, item)| item);
+        head.chain(self.tail.range((Excluded(order), Unbounded)).map(|(_, &item)| item))
+    }
+
+    #[inline(always)]
+    pub fn insert(&mut self, order: u64, item: u32) {
+        if self.head.back().is_some_and(|&(last, _)| last > order) {
+            self.head.insert(self.place_in_head(order), (order, item));
+            if self.head.len() > HEAD_ITEMS {
+                self.tail.extend(self.head.pop_back());
+            }
+        } else if self.head.len() < HEAD_ITEMS {
+            self.head.push_back((order, item));
+        } else {
+            self.tail.insert(order, item);
+        }
+    }
+
+    /// Remove an item, which must exist.
+    #[inline(always)]
+    pub fn remove(&mut self, order: u64) {
+        if self.head.front().is_some_and(|&(first, _)| first == order) {
+            self.head.pop_front();
+        } else if self.tail.remove(&order).is_none() {
+            self.head.remove(self.place_in_head(order));
+        }
+        if !self.tail.is_empty() && self.head.len() < HEAD_ITEMS {
+            self.head.extend(self.tail.pop_first());
+        }
+    }
+
+    fn place_in_head(&self, order: u64) -> usize {
+        self.head.partition_point(|&(other, _)| other < order)
+    }
+}

@@ -1,0 +1,217 @@
+//! Queues waiters, and grants keys to them. See `ticketing_server/table/python/waiters.py`.
+
+use crate::constants_gen::WAIT_MS_FOREVER;
+use crate::counts::{Answer, Event, Op};
+use crate::keys::Names;
+use crate::queues::Waiter;
+use crate::sharing::GRANTS_PER_STEP;
+use crate::slab::NONE;
+use crate::table::{Table, MS};
+use crate::wire;
+
+impl Table {
+    /// Add a waiter to the back of the queue for each of its keys. The waiter is not yet attached
+    /// to a connection.
+    #[inline(always)]
+    pub fn take_place(&mut self, waiter: Waiter) -> u32 {
+        self.work += waiter.keys.slots().len();
+        self.waiting_sets += usize::from(waiter.is_of_set());
+        self.detached += 1;
+        for &slot in waiter.keys.slots() {
+            if self.keys[slot].queue == NONE {
+                self.keys[slot].queue = self.queues.add(self.spare.take_queue());
+            }
+            self.queues[self.keys[slot].queue].detached += 1;
+        }
+        let number = self.waiters.add(waiter);
+        self.waiting.add(&mut self.waiters, number);
+        self.line.add(&mut self.waiters, number);
+        number
+    }
+
+    /// Return the waiters with this client id and request id.
+    pub fn waiters_of(&self, client: u64, request_id: u64) -> impl Iterator<Item = u32> + '_ {
+        std::iter::successors(self.waiting.first((client, request_id)), |&number| {
+            let next = self.waiters[number].next_of_request;
+            (next != NONE).then_some(next)
+        })
+    }
+
+    /// Attach a detached waiter to a connection.
+    pub fn take_part(&mut self, number: u32, link: u32) {
+        let waiter = &self.waiters[number];
+        for &slot in waiter.keys.slots() {
+            self.queues[self.keys[slot].queue].attach(waiter.joined, number);
+        }
+        self.detached -= 1;
+        self.add_to_link(number, link);
+    }
+
+    /// Attach a waiter, using the wait timeout and lease from its latest acquire request.
+    pub fn enter(&mut self, number: u32, link: u32, wait_ms: u32, lease_ms: u32, now: u64) {
+        let waiter = &mut self.waiters[number];
+        waiter.lease_ms = lease_ms;
+        waiter.arrived_ns = now;
+        waiter.grace_end_ns = None;
+        self.timed_waiters -= usize::from(waiter.wait_end_ns.take().is_some());
+        if wait_ms != WAIT_MS_FOREVER {
+            self.set_wait(number, now + u64::from(wait_ms) * MS);
+        }
+        if self.waiters[number].link == NONE {
+            self.take_part(number, link);
+        } else {
+            // The waiter keeps its place in the queues.
+            self.remove_from_link(number);
+            self.add_to_link(number, link);
+        }
+    }
+
+    /// Set the timeout of a waiter that has none.
+    pub fn set_wait(&mut self, number: u32, end_ns: u64) {
+        let waiter = &mut self.waiters[number];
+        waiter.wait_end_ns = Some(end_ns);
+        self.timed_waiters += 1;
+        self.waits.add(end_ns, waiter.joined, number);
+    }
+
+    pub fn set_grace(&mut self, number: u32, end_ns: u64) {
+        let waiter = &mut self.waiters[number];
+        waiter.grace_end_ns = Some(end_ns);
+        self.graces.add(end_ns, waiter.joined, number);
+    }
+
+    fn pass_over(&mut self, number: u32) {
+        let waiter = &self.waiters[number];
+        for &slot in waiter.keys.slots() {
+            self.queues[self.keys[slot].queue].detach(waiter.joined);
+        }
+        self.detached += 1;
+        self.remove_from_link(number);
+    }
+
+    /// Detach a waiter, and return its keys.
+    pub fn detach(&mut self, number: u32, now: u64) -> Names {
+        let keys = self.waiters[number].keys.clone();
+        self.work += keys.slots().len();
+        self.pass_over(number);
+        let grace_ns = self.limits.reattach_grace_ms().saturating_mul(MS);
+        self.set_grace(number, now.saturating_add(grace_ns));
+        keys
+    }
+
+    /// Remove a waiter and return it. The caller must pass its keys to `hand_on` or `settle`.
+    #[inline(always)]
+    pub fn leave(&mut self, number: u32) -> Waiter {
+        if self.waiters[number].link != NONE {
+            self.pass_over(number);
+        }
+        self.line.remove(&mut self.waiters, number);
+        self.waiting.remove(&mut self.waiters, number);
+        let waiter = self.waiters.remove(number);
+        self.work += waiter.keys.slots().len();
+        self.detached -= 1;
+        self.waiting_sets -= usize::from(waiter.is_of_set());
+        self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
+        if self.next_look == number {
+            self.next_look = waiter.after;
+        }
+        for &slot in waiter.keys.slots() {
+            let queue = self.keys[slot].queue;
+            self.queues[queue].detached -= 1;
+            if self.queues[queue].len() == 0 {
+                self.spare.keep_queue(self.queues.remove(queue));
+                self.keys[slot].queue = NONE;
+            }
+        }
+        waiter
+    }
+
+    /// Remove the table entries for keys that are free and have no waiters.
+    pub fn settle(&mut self, slots: &[u32]) {
+        for &slot in slots {
+            self.keys.settle(slot);
+        }
+    }
+
+    pub fn time_out(&mut self, number: u32, now: u64) {
+        let link = self.waiters[number].link;
+        self.touch(link);
+        let waiter = self.leave(number);
+        wire::reply(&mut self.links[link].out, wire::TIMED_OUT, waiter.request_id, &[]);
+        self.counts.count(waiter.op(), Answer::TimedOut);
+        self.counts.waits[1].add(now.saturating_sub(waiter.arrived_ns));
+        self.hand_on(waiter.keys.slots(), now);
+    }
+
+    pub fn is_held_back(&self, waiter: &Waiter) -> bool {
+        waiter.link != NONE && self.links[waiter.link].term != self.term
+    }
+
+    pub fn can_be_granted(&self, number: u32) -> bool {
+        let waiter = &self.waiters[number];
+        self.grace_until.is_none()
+            && waiter.link != NONE
+            && !self.is_held_back(waiter)
+            && waiter.keys.slots().iter().all(|&slot| {
+                self.has_room(slot, waiter.keys.limit()) && self.queues[self.keys[slot].queue].first() == number
+            })
+    }
+
+    /// Return the first attached waiter of the key in `slot`, or `NONE`. The slot may be gone.
+    #[inline(always)]
+    pub(crate) fn first_waiter(&self, slot: u32) -> u32 {
+        self.keys.get(slot).and_then(|slot| self.queues.get(slot.queue)).map_or(NONE, |queue| queue.first())
+    }
+
+    /// Grant keys to eligible waiters in arrival order. Then remove the table entries for keys that
+    /// are no longer in use.
+    pub fn hand_on(&mut self, slots: &[u32], now: u64) {
+        if let [slot] = *slots {
+            let first = self.first_waiter(slot);
+            if first != NONE && self.can_be_granted(first) {
+                self.grant(first, now);
+            }
+        } else {
+            let firsts = slots.iter().map(|&slot| self.first_waiter(slot)).filter(|&first| first != NONE);
+            let mut firsts: Vec<_> = firsts.map(|first| (self.waiters[first].joined, first)).collect();
+            firsts.sort_unstable();
+            firsts.dedup();
+            for (_, first) in firsts {
+                if self.can_be_granted(first) {
+                    self.grant(first, now);
+                }
+            }
+        }
+        self.settle(slots);
+    }
+
+    /// Grant a waiter its keys, and go on with the waiters that may share them.
+    pub fn grant(&mut self, number: u32, now: u64) {
+        let slot = self.grant_alone(number, now);
+        if slot != NONE {
+            self.grant_further(slot, GRANTS_PER_STEP - 1, now);
+        }
+    }
+
+    /// Grant a waiter its keys. Return the key's slot if the ticket is shared, otherwise `NONE`.
+    pub(crate) fn grant_alone(&mut self, number: u32, now: u64) -> u32 {
+        let link = self.waiters[number].link;
+        self.touch(link);
+        let waiter = self.leave(number);
+        let (op, waited_ns) = (waiter.op(), now.saturating_sub(waiter.arrived_ns));
+        let shared = if let Names::Shared { slot, .. } = waiter.keys { slot } else { NONE };
+        let token = self.hold(waiter.keys, waiter.client, waiter.request_id, waiter.lease_ms, now);
+        let waited_ms = u32::try_from(waited_ns / MS).unwrap_or(u32::MAX);
+        wire::granted(&mut self.links[link].out, waiter.request_id, token, waited_ms);
+        self.counts.count(op, Answer::Granted);
+        self.counts.handoffs += 1;
+        self.counts.waits[0].add(waited_ns);
+        shared
+    }
+
+    pub fn overloaded(&mut self, link: u32, op: Op, request_id: u64, resource: &'static str, limit: u64) {
+        wire::reply(&mut self.links[link].out, wire::OVERLOADED, request_id, &[]);
+        self.counts.count(op, Answer::Overloaded);
+        self.counts.tell(|| Event::Limit(resource, limit));
+    }
+}
