@@ -3,18 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from struct import pack, unpack_from
 from typing import TypeVar
 
-from naive_table import MS, NaiveTable, NaiveTicket, NaiveWaiter
-from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND, INTERNAL
+import grant_rules
+from naive_state import MS, NaiveTicket, NaiveWaiter
+from naive_table import NaiveTable
+from ticketing_server.protocol.commands import (
+    CONNECT_COMMAND,
+    DISCONNECT_COMMAND,
+    INTERNAL,
+    encode_commands,
+)
 from ticketing_server.protocol.limits import Limits, Term
-from ticketing_server.protocol.wire import Command
+from ticketing_server.protocol.wire import INSPECT, Command
 from ticketing_server.table.link import Link
 from ticketing_server.table.python import expiry as due
+from ticketing_server.table.python import waiters
+from ticketing_server.table.python.holders import limit_of
 from ticketing_server.table.python.image import dump, load
 from ticketing_server.table.python.lock_table import LockTable
-from ticketing_server.table.python.queues import Queue
 from ticketing_server.table.python.state import keys_of
+from ticketing_server.table.python.tickets import all_tickets
 
 CLIENTS = (1, 2, 3, 4)
 VERSION_3_CLIENT = 4
@@ -22,6 +32,7 @@ MAX_LEASE_MS = 5_000
 FIRST_TOKEN = 1 << 40
 OPERATOR = "operator"
 DEFAULT_WORK = due.WORK_PER_TURN
+DEFAULT_GRANTS = (waiters.GRANTS_PER_STEP, waiters.FURTHER_GRANTS_PER_TURN)
 ItemT = TypeVar("ItemT")
 
 
@@ -37,6 +48,23 @@ def pick_of(items: Sequence[ItemT], pick: int) -> ItemT:
     return items[pick % len(items)]
 
 
+def encoded(command: Command) -> bytes:
+    """Return a request as it appears in a log entry."""
+    op, request_id, _, key = command
+    if op == INSPECT:
+        return pack(">BH8s", op, 8 + len(key), request_id) + key
+    return encode_commands([command])
+
+
+def read_holders(data: bytes) -> list[tuple[object, ...]]:
+    holders: list[tuple[object, ...]] = []
+    while data:
+        *fields, length = unpack_from(">QHIB", data)
+        holders.append((*fields, data[15 : 15 + length]))
+        data = data[15 + length :]
+    return holders
+
+
 def read_replies(data: bytes) -> list[tuple[object, ...]]:
     """Decode the table's output for one connection into the naive table's reply format."""
     replies: list[tuple[object, ...]] = []
@@ -49,6 +77,8 @@ def read_replies(data: bytes) -> list[tuple[object, ...]]:
             replies.append((name, request_id, number_of(body[8:16]), number_of(body[16:])))
         elif name == "X":
             replies.append((name, request_id, number_of(body[8:])))
+        elif name == "Q":
+            replies.append((name, *unpack_from(">QIII", body), read_holders(body[20:])))
         elif name in "DE":
             replies.append((name, request_id, body[8]))
         else:
@@ -72,12 +102,14 @@ class Side:
     def name_of(link: Link) -> str:
         return f"{link.term}.{link.number}.{number_of(link.client)}"
 
-    def link(self, name: str) -> Link:
+    def link(self, name: str, label: bytes = b"", prefix: bytes = b"") -> Link:
         """Return the named connection, creating it if necessary."""
         if name not in self.links:
             term, number, client = (0, 0, 0) if name == OPERATOR else map(int, name.split("."))
             leaves = client == VERSION_3_CLIENT
-            self.links[name] = Link(term, number, u64(client), leaves=leaves)
+            self.links[name] = Link(
+                term, number, u64(client), leaves=leaves, label=label, prefix=prefix
+            )
         return self.links[name]
 
     def take_replies(self) -> dict[str, list[tuple[object, ...]]]:
@@ -93,6 +125,11 @@ class Side:
 
 class TablePair:
     """One or more identical lock tables, the naive model, and their pending commands."""
+
+    grants = DEFAULT_GRANTS
+    """The most grants of a key in a step, and the most further grants in a turn."""
+    next_version = 1
+    """The table version of the next term."""
 
     def start(
         self,
@@ -116,6 +153,8 @@ class TablePair:
             start + limits.restart_grace_ms * MS if limits.restart_grace_ms else None,
         )
         self.naive.work_per_turn = work
+        waiters.GRANTS_PER_STEP, waiters.FURTHER_GRANTS_PER_TURN = self.grants
+        self.naive.grants_per_step, self.naive.further_per_turn = self.grants
         table = LockTable(FIRST_TOKEN)
         if term:
             table.begin_term(Term(term, limits), start)
@@ -127,6 +166,7 @@ class TablePair:
         self.term = term
         self.connected = 0
         self.present: dict[int, str] = {}
+        self.hellos: dict[str, tuple[bytes, bytes]] = {}
         self.older: list[str] = []
         """Connections opened in earlier terms. The table may still receive their disconnects."""
         self.runs: list[tuple[str, list[Command]]] = []
@@ -138,6 +178,7 @@ class TablePair:
 
     def stop(self) -> None:
         due.WORK_PER_TURN = DEFAULT_WORK
+        waiters.GRANTS_PER_STEP, waiters.FURTHER_GRANTS_PER_TURN = DEFAULT_GRANTS
 
     @property
     def table(self) -> LockTable:
@@ -161,7 +202,15 @@ class TablePair:
         name = f"{self.term}.{self.connected}.{client}"
         self.connected += 1
         self.present[client] = name
-        self.add(name, CONNECT_COMMAND, "connect", name, client, client == VERSION_3_CLIENT)
+        hello = self.label_and_prefix(name, client)
+        self.hellos[name] = hello
+        self.add(name, CONNECT_COMMAND, "connect", name, client, client == VERSION_3_CLIENT, *hello)
+
+    def label_and_prefix(self, name: str, client: int) -> tuple[bytes, bytes]:
+        return b"", b""
+
+    def link(self, side: Side, name: str) -> Link:
+        return side.link(name, *self.hellos.get(name, ()))
 
     def disconnect(self, client: int) -> None:
         name = self.present.pop(client)
@@ -173,11 +222,14 @@ class TablePair:
         wake_at = self.table.wake_at()
         if next_due := self.naive.due():
             assert wake_at <= next_due[0][0][0]
-        if self.naive.look_below:
+        if self.naive.look_below or self.naive.pending:
             assert wake_at <= self.now
         self.now = now
+        before = grant_rules.see(self.table)
         for side in self.sides:
-            side.table.apply(now, [(side.link(name), commands) for name, commands in self.runs])
+            side.table.apply(now, [(self.link(side, name), sent) for name, sent in self.runs])
+        is_in_doubt = any(step[0] == "acquire" for step in self.steps)
+        grant_rules.check_turn(before, self.table, now, is_in_doubt=is_in_doubt)
         self.naive.advance(now)
         for name, *arguments in self.steps:
             timed = () if name == "connect" else (now,)
@@ -195,7 +247,7 @@ class TablePair:
         self.term += 1
         self.limits = limits
         for side in self.sides:
-            term = Term(self.term, limits, failover_grace_ms, token_floor)
+            term = Term(self.term, limits, failover_grace_ms, token_floor, self.next_version)
             side.table.begin_term(term, now)
         naive = self.naive
         naive.waiters_per_key, naive.waiters_max = limits.waiters_per_key, limits.waiters
@@ -235,19 +287,15 @@ class TablePair:
             self._check_tickets(side.table)
             self._check_waiters(side.table)
             self._check_counts(side.table)
-        held = [key for ticket in self.naive.tickets for key in ticket.keys]
-        assert len(held) == len(set(held))
+            assert list(side.table.pending) == self.naive.pending
         if not self.naive.look_below:
-            assert not any(self.naive.can_be_granted(waiter) for waiter in self.naive.waiters)
+            eligible = filter(self.naive.can_be_granted, self.naive.waiters)
+            assert all(waiter.keys[0] in self.naive.pending for waiter in eligible)
         joined = [waiter.joined for waiter in self.naive.waiters]
         assert joined == sorted(joined)
 
     def _check_tickets(self, table: LockTable) -> None:
-        tickets = {}
-        for slot in table.slots.values():
-            ticket = slot.holder if isinstance(slot, Queue) else slot
-            if ticket is not None:
-                tickets[ticket[0]] = ticket
+        tickets = {ticket[0]: ticket for ticket in all_tickets(table)}
         found = sorted(
             (
                 NaiveTicket(
@@ -258,6 +306,7 @@ class TablePair:
                     ticket[4][2],
                     ticket[4][1],
                     number_of(ticket[5]),
+                    limit_of(ticket),
                 )
                 for token, ticket in tickets.items()
             ),
@@ -283,6 +332,7 @@ class TablePair:
                 waiter.grace_end_ns if waiter.grace_bucket is not None else None,
                 table.is_held_back(waiter),
                 waiter.link is not None and waiter.link.leaves,
+                waiter.limit,
             )
             for waiter in table.line
         ]
@@ -300,6 +350,8 @@ class TablePair:
         naive = self.naive
         assert table.tickets == len(naive.tickets)
         assert table.held_keys == sum(len(ticket.keys) for ticket in naive.tickets)
+        shared = [ticket.keys for ticket in naive.tickets if ticket.limit > 1]
+        assert (table.shared_tickets, table.shared_keys) == (len(shared), len(set(shared)))
         held_back = sum(waiter.is_held_back for waiter in naive.waiters)
         assert table.held_back == held_back
         assert table.attached == sum(w.link is not None for w in naive.waiters) - held_back

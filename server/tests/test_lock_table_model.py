@@ -15,7 +15,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from naive_table import FOREVER, MS
+from naive_state import MS
+from naive_table import FOREVER
 from table_pair import (
     CLIENTS,
     DEFAULT_WORK,
@@ -35,11 +36,19 @@ from ticketing_server.protocol.commands import (
     RELEASE_KEYS,
 )
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_SET, CANCEL, EXTEND, RELEASE, Command
+from ticketing_server.protocol.wire import (
+    ACQUIRE,
+    ACQUIRE_LIMITED,
+    ACQUIRE_SET,
+    CANCEL,
+    EXTEND,
+    RELEASE,
+    Command,
+)
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.lock_table import LockTable
 
-KEYS = (b"a", b"b", b"c")
+KEYS = (b"a", b"ab", b"c")
 WAITS_MS = st.sampled_from((FOREVER, 0, 40, 40, 100, 3_000, FOREVER, FOREVER))
 LEASES_MS = st.sampled_from((1_000, 1, 40, 40, 100, 1_000, MAX_LEASE_MS, MAX_LEASE_MS + 1))
 PICK = st.integers(0, 1023)
@@ -97,13 +106,20 @@ class Tables(RuleBasedStateMachine, TablePair):
     ) -> None:
         name = self.present[client]
         operand = pack(">II", wait_ms, lease_ms)
-        command: Command = (
-            (ACQUIRE, u64(request_id), operand, keys[0])
-            if len(keys) == 1
-            else (ACQUIRE_SET, u64(request_id), operand, keys)
-        )
-        step = ("acquire", name, client, request_id, keys, wait_ms, lease_ms)
+        limit = self.limit_for(client, keys)
+        command: Command = (ACQUIRE, u64(request_id), operand, keys[0])
+        if len(keys) > 1:
+            command = (ACQUIRE_SET, u64(request_id), operand, keys)
+        elif limit > 1:
+            command = (ACQUIRE_LIMITED, u64(request_id), operand, pack(">H", limit) + keys[0])
+        step = ("acquire", name, client, request_id, keys, wait_ms, lease_ms, limit)
         self.add(name, command, *step)
+
+    def limit_for(self, client: int, keys: tuple[bytes, ...]) -> int:
+        return 1
+
+    def do_more(self) -> None:
+        """Let a subclass add its own traffic to each step of `feed_randomly`."""
 
     # Rules
 
@@ -368,7 +384,7 @@ def run_randomly(seed: int) -> None:
         tables.stop()
 
 
-def feed_randomly(tables: Tables, draw: random.Random) -> None:
+def feed_randomly(tables: Tables, draw: random.Random, count: int = 1_200) -> None:
 
     def limits() -> Limits:
         return Limits(
@@ -394,7 +410,7 @@ def feed_randomly(tables: Tables, draw: random.Random) -> None:
         wait_ms = draw.choice((FOREVER, draw.choice(waits)))
         return {"wait_ms": wait_ms, "lease_ms": draw.choice((1_000, draw.choice(leases)))}
 
-    for _ in range(1_200):
+    for _ in range(count):
         client, pick = draw.choice(CLIENTS), draw.randrange(1024)
         what = draw.choices(range(17), (8, 3, 1, 2, 6, 1, 1, 2, 1, 1, 1, 2, 1, 1, 1, 1, 2))[0]
         if tables.naive.is_behind and draw.random() < 0.5:
@@ -444,6 +460,7 @@ def feed_randomly(tables: Tables, draw: random.Random) -> None:
         else:
             tables.turn_at_next_deadline(offset=draw.choice((-1, 0, 1)))
         tables.all_is_equal()
+        tables.do_more()
 
 
 TestTables = Tables.TestCase

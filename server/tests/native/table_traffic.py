@@ -22,7 +22,12 @@ FOREVER = 0xFFFFFFFF
 CLIENTS = [b"client%2d" % number for number in range(8)]
 OLDER_CLIENT = CLIENTS[-1]
 """The version 3 client, whose waiters are removed when its connection closes."""
-KEYS = [b"a", b"b", b"c", b"d", b"s" * 38, b"t" * 39, b"x" * 128]
+KEYS = [b"a", b"ab", b"c", b"d", b"s" * 38, b"t" * 39, b"x" * 128]
+LIMITS = (2, 2, 3, 40, 0xFFFE, 0xFFFF, 0xFFFF, 0xFFFF)
+LABELS = (b"", b"host;go/1", "請求".encode(), b"l" * 64)
+PREFIXES = (*[b""] * 12, b"a", b"a", b"0", b"x" * 128, b"% \xff" * 30)
+READERS = (15, 17, 40, 40, 300)
+"""The sizes of groups of readers, around the limits on the grants in a step and in a turn."""
 MANY_KEYS = [b"%03d" % number for number in range(400)]
 """A large set of keys, so that the table needs several batches to expire their leases."""
 WAITS_MS = (0, FOREVER, FOREVER, FOREVER, 40, 100, 3_000)
@@ -51,7 +56,11 @@ class Traffic:
     """Generates log entries in the order in which replicas apply them."""
 
     def __init__(self, seed: int, keys: list[bytes]) -> None:
-        """Create a generator for these keys. Each seed produces a different log."""
+        """Create a generator for these keys. Each seed produces a different log.
+
+        Odd seeds begin at table version 1, and usually rise later.
+        """
+        self.version = 2 - seed % 2
         self.keys = keys
         self.random = Random(seed)
         self.index = self.term = self.number = 0
@@ -105,17 +114,19 @@ class Traffic:
 
     def _noop(self) -> Entry:
         draw = self.random
+        if self.term and draw.random() < 0.5:
+            self.version = 2
         self.term += 1
         self.links.clear()
         limits = Limits(
-            waiters_per_key=draw.choice((100, 100, 3)),
-            waiters=draw.choice((200, 200, 5)),
+            waiters_per_key=draw.choice((100, 400, 3)),
+            waiters=draw.choice((200, 600, 5)),
             held_keys=draw.choice((1_000, 1_000, 2)),
             max_lease_ms=draw.choice((5_000, 5_000, 100)),
             reattach_grace_ms=draw.choice((50, 0, 500, 40_000)),
         )
         floor = draw.choice((0, 1 << 40, (1 << 40) + self.index, 1 << 63))
-        payload = entries.encode_noop(limits, draw.choice((0, 100, 5_000)), floor)
+        payload = entries.encode_noop(limits, draw.choice((0, 100, 5_000)), floor, self.version)
         return Entry(self.index, self.term, NOOP, self.stamp, payload)
 
     def _damaged(self, payload: bytes) -> bytes:
@@ -133,6 +144,8 @@ class Traffic:
         if link is None or draw.random() < 0.02:
             self.number += 1
             link = Link(self.term, self.number, client, leaves=client == OLDER_CLIENT)
+            if self._may_share():
+                link.label, link.prefix = draw.choice(LABELS), draw.choice(PREFIXES)
             self.links[client] = link
             return batches.encode([batches.connect(link)])
         if draw.random() < 0.05:
@@ -143,7 +156,25 @@ class Traffic:
             return batches.encode([batches.force_release(*self._ticket())])
         if link.leaves:
             return self._older(link)
+        if draw.random() < 0.02 and self._may_share():
+            return self._readers(link)
         return self._frames(link, draw.choice((1, 1, 2, 6)))
+
+    def _may_share(self) -> bool:
+        """Whether to use the features of version 2. At version 1, that makes the entry invalid."""
+        return self.version > 1 or self.random.random() < 0.002
+
+    def _readers(self, link: Link) -> bytes:
+        """Return a writer with a short lease and a group of readers, for one to three keys."""
+        draw, body = self.random, b""
+        for key in draw.sample(self.keys[:3], draw.choice((1, 1, 3))):
+            body += frame(wire.ACQUIRE, self._new_id(), pack(">II", FOREVER, 1), key)
+            operand = pack(">II", FOREVER, draw.choice((40, 100)))
+            for _ in range(draw.choice(READERS)):
+                request_id = self._new_id()
+                body += frame(wire.ACQUIRE_LIMITED, request_id, operand, b"\xff\xff" + key)
+            self.requests.append((link.client, request_id, [key]))
+        return pack(">QBI", link.number, batches.FRAMES, len(body)) + body
 
     def _frames(self, link: Link, count: int) -> bytes:
         body = b"".join(self._request(link.client) for _ in range(count))
@@ -188,6 +219,9 @@ class Traffic:
             self.requests.append((client, request_id, keys))
             del self.requests[:-20]
             operand = pack(">II", draw.choice(WAITS_MS), self._lease_ms())
+            if len(keys) == 1 and draw.random() < 0.5 and self._may_share():
+                tail = pack(">H", draw.choice(LIMITS)) + keys[0]
+                return frame(wire.ACQUIRE_LIMITED, request_id, operand, tail)
             if len(keys) == 1:
                 return frame(wire.ACQUIRE, request_id, operand, keys[0])
             return frame(wire.ACQUIRE_SET, request_id, operand, set_of(keys))
@@ -196,9 +230,11 @@ class Traffic:
         if kind < 0.85:
             token, key = self._ticket()
             return frame(wire.EXTEND, request_id, token, pack(">I", self._lease_ms()) + key)
-        if kind < 0.95 and self.requests:
+        if kind < 0.93 and self.requests:
             _, acquire_id, keys = draw.choice(self.requests)
             return frame(wire.CANCEL, request_id, acquire_id.to_bytes(8, "big"), keys[0])
+        if kind < 0.98 and self._may_share():
+            return pack(">BHQ", wire.INSPECT, 8 + len(key), request_id) + key
         return b"P\0\x08" + request_id.to_bytes(8, "big")
 
     def _older(self, link: Link) -> bytes:

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 import test_lock_table_model as model
-from table_pair import DEFAULT_WORK, FIRST_TOKEN, OPERATOR, read_replies
+from table_pair import DEFAULT_GRANTS, DEFAULT_WORK, FIRST_TOKEN, OPERATOR, encoded, read_replies
+from test_lock_table_model_sharing import OPERATIONS, SharingTables
 from ticketing_server.protocol.commands import (
     CONNECT,
     DISCONNECT,
     FORCE_RELEASE,
     RELEASE_KEYS,
-    encode_commands,
 )
 from ticketing_server.protocol.limits import Limits, Term
 from ticketing_server.protocol.wire import Command
@@ -36,18 +36,18 @@ def run_of(link: Link, command: Command) -> batches.TurnRun:
         # to a client, so use a different one here to avoid a clash.
         return batches.force_release(operand, tail)._replace(link=Link(0, 1 << 32, link.client))
     kind = batches.COMMANDS if op == RELEASE_KEYS else batches.FRAMES
-    return batches.TurnRun(link, kind, encode_commands([command]), [command])
+    return batches.TurnRun(link, kind, encoded(command), [command])
 
 
 class WithNative(model.Tables):
     """Extends the model test so that each batch is also applied to a compiled lock table.
 
-    The test always uses the default work budget, because the compiled table's budget can't be
-    changed.
+    The test always uses the default budgets, because those of the compiled table can't be changed.
     """
 
     def start(self, *, limits: Limits, start: int, term: int, work: int, **more: Any) -> None:
         self.native = CompiledTable(FIRST_TOKEN)
+        self.grants = DEFAULT_GRANTS
         self.replies: list[tuple[int, bytes]] = []
         if term:
             self.native.begin_term(Term(term, limits), start)
@@ -57,7 +57,7 @@ class WithNative(model.Tables):
 
     def end_turn(self, now: int) -> None:
         runs = [
-            run_of(self.sides[-1].link(name), command)
+            run_of(self.link(self.sides[-1], name), command)
             for name, commands in self.runs
             for command in commands
             # A log entry can only refer to connections from the same term.
@@ -79,7 +79,8 @@ class WithNative(model.Tables):
         self, limits: Limits, failover_grace_ms: int, token_floor: int, now: int
     ) -> None:
         super().begin_term(limits, failover_grace_ms, token_floor, now)
-        self.native.begin_term(Term(self.term, limits, failover_grace_ms, token_floor), now)
+        term = Term(self.term, limits, failover_grace_ms, token_floor, self.next_version)
+        self.native.begin_term(term, now)
 
     def reload(self, *, keeps_old: bool) -> None:
         super().reload(keeps_old=keeps_old)
@@ -90,6 +91,15 @@ class WithNative(model.Tables):
 @pytest.mark.parametrize("seed", range(10))
 def test_long_random_runs(seed: int) -> None:
     model.feed_randomly(WithNative(), random.Random(seed))
+
+
+class SharingWithNative(WithNative, SharingTables):
+    """Applies the traffic of the sharing model to a compiled table too."""
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_long_random_runs_with_sharing(seed: int) -> None:
+    model.feed_randomly(SharingWithNative(seed), random.Random(seed), OPERATIONS)
 
 
 TestWithNative = WithNative.TestCase

@@ -17,12 +17,13 @@ from struct import pack
 from weakref import ref
 
 import pytest
+from table_pair import encoded
 from table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
 from ticketing_server.cluster.entries import encode_noop
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
-from ticketing_server.protocol.commands import INTERNAL, encode_commands
+from ticketing_server.protocol.commands import INTERNAL
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table.batches import (
@@ -35,7 +36,7 @@ from ticketing_server.table.batches import (
     encode,
     frames,
 )
-from ticketing_server.table.compiled import CompiledTable, library
+from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
@@ -89,7 +90,7 @@ class Pair:
         """Check that both tables estimate the same cost for each request in a log entry."""
         python, native = self.python.table, self.native.table
         try:
-            runs = decode(entry.payload, entry.term, python.connections)
+            runs = decode(entry.payload, entry.term, python.connections, python.version)
         except ValueError:
             return
         for link, commands in runs:
@@ -97,7 +98,7 @@ class Pair:
                 op, _, _, tail = command
                 if op not in INTERNAL:
                     kind = COMMANDS if isinstance(tail, tuple) else FRAMES
-                    run = TurnRun(link, kind, encode_commands([command]), [command])
+                    run = TurnRun(link, kind, encoded(command), [command])
                     assert native.afford(run, 1) == python.afford(run, 1)
 
     def compare_reports(self) -> None:
@@ -119,8 +120,12 @@ def shown(table: Table) -> dict[str, object]:
     asked = [(key, after) for key in keys for after in AFTER]
     records = list(map(table.key, keys))
     clients = [record.ticket.client for record in records if record and record.ticket]
+    cursors = [(key, ticket.token) for key in keys for ticket in table.holders(key, 0, 40)[::13]]
     return {
         "keys": dict(zip(keys, records, strict=True)),
+        "shared": table.shared([*keys, b"nobody's"]),
+        "holders": [table.holders(key, after, 50) for key, after in asked + cursors],
+        "tickets": [table.ticket(key, token + near) for key, token in cursors for near in (0, 1)],
         "lengths": table.count_waiters([*keys, b"nobody's"]),
         "tokens": table.tokens([*keys, b"nobody's"]),
         "tokens of a client": table.tokens(keys, clients[:1]),
@@ -214,20 +219,23 @@ def random_bytes(draw: Random) -> bytes:
     They usually start with a frame header, so that the parser accepts some of the inputs.
     """
     body = bytes(draw.choices(draw.choice((range(256), range(3))), k=draw.randrange(8, 25)))
-    header = pack(">BH", draw.choice(b"AAASRXCPH\3"), len(body))
+    header = pack(">BH", draw.choice(b"AAAMMQSRXCPH\3"), len(body))
     return body if draw.random() < 0.1 else header + body
 
 
 def run_random_bytes(seed: int, entries: int) -> int:
     """Apply random payloads to both tables, and return how many produced a reply."""
     draw, pair, answered = Random(seed), Pair(), 0
-    pair.add(encode_noop(Limits(), 0, 0), NOOP)
+    version = 2 - seed % 2
+    pair.add(encode_noop(Limits(), 0, 0, version), NOOP)
     for number in range(1, entries):
         data = b"".join(random_bytes(draw) for _ in range(draw.choice((1, 1, 3))))
         part, pongs = data[: draw.randrange(2 * len(data))], []
-        commands, used, bad = wire.split(part, pongs)
-        assert library().count_requests(part) == (None if bad or pongs else (len(commands), used))
-        link = Link(1, number, b"client %d" % (number % 3))
+        link = Link(1, number, b"client %d" % (number % 3), protocol=draw.choice((4, 5)))
+        commands, used, bad = wire.split(part, pongs, link.protocol if version > 1 else 4)
+        read = pair.native.table.read_run(link, part)
+        expected = None if bad or pongs else (len(commands), used)
+        assert (read and (read.requests, len(read.body))) == expected
         kind = draw.choice((FRAMES, FRAMES, COMMANDS, draw.randrange(6)))
         payload = encode([connect(link), frames(link, data, [])._replace(kind=kind), detach(link)])
         answered += bool(pair.add(data if draw.random() < 0.05 else payload))

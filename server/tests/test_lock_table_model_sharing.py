@@ -1,0 +1,91 @@
+"""Runs the model test with semaphores, readers, inspect requests, labels and prefixes.
+
+Covers REQ-SHARE-WRITER, REQ-SHARE-SMALLEST, REQ-SHARE-ALONE, REQ-SHARE-RESENT, REQ-SHARE-HELDLIMIT,
+REQ-INSPECT-COUNTS, REQ-INSPECT-LABEL, REQ-INSPECT-PAUSED, REQ-ACCESS-PREFIX and REQ-ACCESS-SET.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from naive_state import READER
+from naive_table import FOREVER
+from table_pair import DEFAULT_GRANTS, VERSION_3_CLIENT, u64
+from test_lock_table_model import KEYS, Tables, feed_randomly
+from ticketing_server.protocol.wire import INSPECT
+
+MIXES = ((1, 2, 2, 3, READER, READER), (1, *[READER] * 5), (2, 3, 3, 5))
+GRANTS = ((2, 3), (1, 1), (3, 2), DEFAULT_GRANTS)
+"""Small values make a few readers enough to fill the pending list."""
+RESTRICTED_CLIENT = 3
+OPERATIONS = 500
+TURNS_TO_SETTLE_MAX = 1_000
+
+
+class SharingTables(Tables):
+    """Gives each acquire request a random limit, even one that is sent again."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__()
+        self.draw = Random(f"sharing {seed}")
+        self.mix = MIXES[seed % len(MIXES)]
+        self.grants = GRANTS[seed % len(GRANTS)]
+
+    @property
+    def may_share(self) -> bool:
+        return self.table.version > 1
+
+    def limit_for(self, client: int, keys: tuple[bytes, ...]) -> int:
+        is_exclusive = len(keys) > 1 or client == VERSION_3_CLIENT or not self.may_share
+        return 1 if is_exclusive else self.draw.choice(self.mix)
+
+    def label_and_prefix(self, name: str, client: int) -> tuple[bytes, bytes]:
+        if not self.may_share:
+            return b"", b""
+        # The client is restricted only sometimes, so that it can own sets outside its prefix.
+        is_restricted = client == RESTRICTED_CLIENT and self.draw.random() < 0.5
+        return f"é {name}".encode(), b"a" if is_restricted else b""
+
+    def do_more(self) -> None:
+        draw = self.draw
+        self.next_version = draw.choice((1, 2, 2))
+        if not self.may_share or not self.present:
+            return
+        what, key, clients = draw.random(), draw.choice(KEYS), list(self.present)
+        if what < 0.12:
+            name, request_id = self.request(draw.choice(clients))
+            self.add(name, (INSPECT, u64(request_id), b"", key), "inspect", name, request_id, key)
+        elif what < 0.18 and len(self.naive.waiters) < 15:
+            for client in draw.choices(clients, k=6):
+                self.acquire(client=client, keys=[key], wait_ms=FOREVER, lease_ms=100)
+        elif what < 0.22:
+            # Otherwise, held-back waiters would block the queues for most of the run.
+            for _ in [waiter for waiter in self.naive.waiters if waiter.is_held_back]:
+                self.come_back(pick=draw.randrange(1024), wait_ms=FOREVER, lease_ms=100)
+        elif what < 0.24:
+            self.settle()
+        self.all_is_equal()
+
+    def settle(self) -> None:
+        """Check that the table finishes its deferred work without any further request."""
+        for _ in range(TURNS_TO_SETTLE_MAX):
+            self.end_turn(self.now)
+            if not self.table.pending and not self.naive.look_below:
+                return
+        pytest.fail("the deferred work doesn't end")
+
+
+def run_sharing(seed: int) -> None:
+    tables = SharingTables(seed)
+    try:
+        feed_randomly(tables, Random(seed), OPERATIONS)
+    finally:
+        tables.stop()
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 60))]
+)
+def test_long_random_runs(seed: int) -> None:
+    run_sharing(seed)
