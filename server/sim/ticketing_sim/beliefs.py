@@ -1,4 +1,4 @@
-"""Checks that no two clients ever believe they hold the same key at the same time.
+"""Checks that no more clients ever believe they hold a key than each of them tolerates.
 
 A program counts as a holder from the moment it receives a ticket until it releases the ticket,
 hands it over or crashes. It also stops being a holder when its own clock reaches `expires_at`, even
@@ -22,6 +22,7 @@ class Belief:
     keys: tuple[bytes, ...]
     holds: Callable[[], bool]
     """Returns whether the program still believes that it holds the ticket."""
+    limit: int = 1
 
 
 class Beliefs:
@@ -30,6 +31,7 @@ class Beliefs:
     def __init__(self) -> None:
         self._by_key: dict[bytes, list[Belief]] = {}
         self._newest: dict[bytes, int] = {}
+        self._newest_exclusive: dict[bytes, int] = {}
         self.begun = 0
         self.forced: set[int] = set()
         """The tokens of tickets that an operator has force-released.
@@ -40,7 +42,8 @@ class Beliefs:
     def begin(self, belief: Belief, *, is_adopted: bool) -> None:
         """Record that a program received a ticket.
 
-        Raises `Broken` if another program believes it holds any of the ticket's keys.
+        Raises `Broken` if too many programs believe they hold one of the ticket's keys, or if a
+        resource that checks tokens would reject this one.
         """
         self.begun += 1
         if belief.token in self.forced:
@@ -51,16 +54,19 @@ class Beliefs:
                 for other in self._by_key.get(key, ())
                 if other.holds() and other.token not in self.forced
             ]
-            if others:
+            if len(others) >= min(held.limit for held in (belief, *others)):
                 raise Broken(
                     f"{belief.who} gets {key!r} with token {belief.token}, which {others[0].who} "
                     f"believes to hold with token {others[0].token}"
                 )
-            newest = self._newest.get(key, 0)
+            # Shared tickets may reach their programs in any order.
+            newest = (self._newest if belief.limit == 1 else self._newest_exclusive).get(key, 0)
             if belief.token < newest or (belief.token == newest and not is_adopted):
                 raise Broken(f"{belief.who} gets {key!r} with {belief.token} after {newest}")
-            self._newest[key] = belief.token
-            self._by_key[key] = [belief]
+            self._newest[key] = max(self._newest.get(key, 0), belief.token)
+            if belief.limit == 1:
+                self._newest_exclusive[key] = belief.token
+            self._by_key[key] = [*others, belief]
 
     def expired(self, token: int) -> None:
         """Raise `Broken` if a program still relies on a ticket whose lease the server has ended."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +21,7 @@ from ticketing.errors import (
 )
 
 from ticketing_sim.beliefs import Belief
+from ticketing_sim.host import NamedSecret
 from ticketing_sim.process import Process
 from ticketing_sim.schedule import US, Broken, Clock
 from ticketing_sim.streams import Stream
@@ -36,9 +37,12 @@ class Call:
     """A client API call, which must produce exactly one result."""
 
     def __init__(
-        self, client: SimClient, name: str, then: Callable[[Any, TicketingError | None], None]
-    ) -> None:
+        self, client: SimClient, name: str, then: Callable[[Any, TicketingError | None], None],
+        keys: Sequence[bytes] = (),
+    ) -> None:  # fmt: skip
+        """`keys` are the keys that the call concerns, unless the client already holds them."""
         self.name = name
+        self._keys = keys
         self._client = client
         self._then = then
         self.is_settled = False
@@ -48,12 +52,24 @@ class Call:
         """Check the result, and pass it to the caller."""
         if self.is_settled:
             raise Broken(f"{self._client.name}: {self.name} is settled twice")
-        if isinstance(error, ProtocolError | AuthError):
-            raise Broken(f"{self._client.name}: {self.name} ends with {error!r}")
-        if isinstance(error, InvalidArgumentError) and "lease_too_long" not in str(error):
-            raise Broken(f"{self._client.name}: {self.name} ends with {error!r}")
+        if not self._is_allowed(error):
+            raise Broken(f"{self._client.name}: {self.name} ends with {error or value!r}")
         self.forget()
         self._then(value, error)
+
+    def _is_allowed(self, error: TicketingError | None) -> bool:
+        client = self._client
+        is_forbidden = not all(key.startswith(client.prefix) for key in self._keys)
+        began_old = client.world.cluster is not None and client.world.cluster.began_old
+        if isinstance(error, AuthError):
+            client.world.count("forbidden")
+            return is_forbidden or bool(client.prefix and began_old and "upgraded" in str(error))
+        if isinstance(error, InvalidArgumentError):
+            if "upgrade_pending" in str(error):
+                client.world.count("upgrade pending")
+                return began_old
+            return "lease_too_long" in str(error)
+        return not is_forbidden if error is None else not isinstance(error, ProtocolError)
 
     def forget(self) -> None:
         """Record that the caller is no longer waiting for a result."""
@@ -69,15 +85,16 @@ class SimClient(Process):
 
     def __init__(
         self, world: World, name: str, clock: Clock, random: Random, endpoints: list[Endpoint],
-        reply_timeout_ms: int | None = None,
+        reply_timeout_ms: int | None = None, secret: NamedSecret | None = None,
     ) -> None:  # fmt: skip
         super().__init__(name, world.schedule, clock, random)
         self.world = world
         self.random = random
+        _, value, self.prefix = secret or world.secrets[0]
         self.client_id = random.getrandbits(64)
         settings = CoreSettings(
             tuple(endpoints), self.client_id, random.randbytes(16), f"{name};python/0".encode(),
-            secret=world.secret, fingerprint=world.fingerprint, connect_for_ms=_CONNECT_FOR_MS,
+            secret=value, fingerprint=world.fingerprint, connect_for_ms=_CONNECT_FOR_MS,
             reply_timeout_ms=reply_timeout_ms or random.choice((1_500, 4_000, 10_000)),
         )  # fmt: skip
         self.core = ClientCore(settings)
@@ -184,7 +201,7 @@ class SimClient(Process):
 
     # Tickets that the program believes it holds
 
-    def begin_belief(self, ticket: HeldTicket, *, is_adopted: bool) -> None:
+    def begin_belief(self, ticket: HeldTicket, *, is_adopted: bool, limit: int = 1) -> None:
         """Record that the program has just received a ticket."""
         life = self.life
 
@@ -201,7 +218,7 @@ class SimClient(Process):
             # received both messages in a single read.
             return
         self.world.beliefs.begin(
-            Belief(self.name, ticket.token, ticket.keys, holds), is_adopted=is_adopted
+            Belief(self.name, ticket.token, ticket.keys, holds, limit), is_adopted=is_adopted
         )
         self.believed[ticket] = ticket.expires_ns
 

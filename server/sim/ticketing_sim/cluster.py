@@ -8,8 +8,8 @@ from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
 from ticketing_server.peers import frames
-from ticketing_server.peers.messages import Found, PeerHello
-from ticketing_server.protocol.limits import Limits
+from ticketing_server.peers.messages import Found, PeerHello, versions_fit
+from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import InstallSnapshot, Message
 from ticketing_server.raft.saves import Save
@@ -54,7 +54,13 @@ class Cluster:
         self._aim = world.stream("aimed crashes")
         self.ledger = Ledger(world.count, world.beliefs)
         self.raft_checks = RaftChecks()
-        self.versions = dict.fromkeys(range(size), (1, 1))
+        self.began_old = world.is_plain or world.stream("releases").random() < 0.6
+        self.releases = dict.fromkeys(range(size), 1 if self.began_old else TABLE_VERSION)
+        """The highest table version that the node in each slot supports from its next start."""
+        self.ahead = dict.fromkeys(range(size), 0)
+        """How many more versions each node announces, as a future release would."""
+        self.upgraded: set[int] = set()
+        """The ids of the nodes that have been started with the highest table version."""
         self.stays_down: set[int] = set()
         """The slot numbers of the nodes that must not be restarted."""
         self.broken: list[ClusterHost] = []
@@ -190,7 +196,10 @@ class Cluster:
         elif is_open and not one.is_suspended and not other.is_suspended:
             hellos = (one.hello(), other.hello())
             lives = (one.life, other.life)
-            if link is None or link != (lives, hellos):
+            if not versions_fit(hellos[0].versions, hellos[1].versions):
+                self.world.count("old node refused")
+                self._break(one, other)
+            elif link is None or link != (lives, hellos):
                 self._links[one.slot, other.slot] = _Link(lives, hellos)
                 one.later(MS, "peer up", self._up, one, hellos[1])
                 other.later(MS, "peer up", self._up, other, hellos[0])
@@ -229,7 +238,12 @@ class Cluster:
     def _is_linked(self, host: ClusterHost, target: ClusterHost) -> bool:
         pair = (min(host.slot, target.slot), max(host.slot, target.slot))
         link = self._links.get(pair)
-        return link is not None and link.lives == tuple(self.hosts[slot].life for slot in pair)
+        if link is None or link.lives != tuple(self.hosts[slot].life for slot in pair):
+            return False
+        # A real node leaves an old peer in the turn in which its own version rises.
+        return self.world.is_plain or versions_fit(
+            host.node.table_versions, target.node.table_versions
+        )
 
     def send_snapshot(self, host: ClusterHost, message: InstallSnapshot, file: bytes) -> None:
         """Send a snapshot from `host` to another node. This takes longer than sending a message."""
@@ -261,6 +275,14 @@ class Cluster:
             host.later(_BROKEN_NS, "peer down", self._down, host, node_id)
 
     # Checks
+
+    def check_version(self, host: ClusterHost) -> None:
+        """Check that a node's log has a version that the node and all members can apply."""
+        lowest, highest = host.node.table_versions
+        if lowest > highest:
+            raise Broken(f"{host.name} supports table version {highest}, and has got {lowest}")
+        if lowest > 1 and (old := host.node.raft.history.voters - self.upgraded):
+            raise Broken(f"{host.name} has table version {lowest}, but members {old} are old")
 
     def compare_whole_now_and_then(self, host: ClusterHost) -> None:
         """Compare a node's entire state with the reference table.

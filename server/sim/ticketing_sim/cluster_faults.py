@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
+from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.storage.wal import PREFIX
 
 from ticketing_sim.cluster import Cluster
@@ -24,6 +25,7 @@ class ClusterFaults(Faults):
 
     def __init__(self, world: World, cluster: Cluster) -> None:
         self.cluster = cluster
+        self._old_replacements: set[ClusterHost] = set()
         super().__init__(world)
 
     def _set_kinds(self) -> None:
@@ -39,6 +41,8 @@ class ClusterFaults(Faults):
                 (self.part_nodes, 8), (self.transfer, 4), (self.wipe_node, 2),
                 (self.lose_messages, 3), (self.crash_all, 1), (self.differ_in_versions, 1),
             ]  # fmt: skip
+        if self.cluster.began_old and not self.world.is_plain:
+            self._kinds.append((self.upgrade_node, 3 + 2 * self.cluster.size))
 
     def end(self) -> None:
         """Stop injecting faults. A minority of the nodes may stay dead, slow or disconnected."""
@@ -49,6 +53,9 @@ class ClusterFaults(Faults):
             broken = random.sample(cluster.hosts, random.randint(1, spare))
         # Repair all nodes first. The code below then breaks some of them again.
         super().end()
+        for host in cluster.hosts:
+            if host in self._old_replacements:
+                self._upgrade(host)
         for host in broken:
             kind = random.choice(("dead", "slow", "bridged", "unheard"))
             self.world.count(f"stays {kind}")
@@ -133,12 +140,18 @@ class ClusterFaults(Faults):
         return lambda: self.cluster.start(host)
 
     def wipe_node(self) -> None:
-        """Replace a node's disk with an empty one. The node then restarts with a new node id."""
+        """Replace a node's disk with an empty one. The node then restarts with a new node id.
+
+        During an upgrade, the new node sometimes has the old release.
+        """
         host = self._node()
         if host is not None and self.cluster.can_lose_a_disk():
             self.world.count("node wiped")
             host.crash(is_power=True)
             host.wipe()
+            if self.cluster.began_old and not self.world.is_plain and self.random.random() < 0.5:
+                self.cluster.releases[host.slot] = 1
+                self._old_replacements.add(host)
             self._for(self._some_time(), lambda: self.cluster.start(host))
 
     def damage_disk(self) -> None:
@@ -189,10 +202,26 @@ class ClusterFaults(Faults):
         host.begin_turn()
         host.configure()
 
+    def upgrade_node(self) -> None:
+        """Restart one of the nodes that have the old release with the new one."""
+        cluster = self.cluster
+        old = [host for host in cluster.hosts if cluster.releases[host.slot] < TABLE_VERSION]
+        if old:
+            host = self.random.choice(old)
+            self._upgrade(host)
+            self._for(self._some_time(), self._starter(host))
+
+    def _upgrade(self, host: ClusterHost) -> None:
+        self.world.count("node upgraded")
+        self._old_replacements.discard(host)
+        self.cluster.releases[host.slot] = TABLE_VERSION
+        if host.is_alive:
+            host.crash(is_power=False)
+
     def differ_in_versions(self) -> None:
-        """Change which lock table versions a node supports."""
+        """Change whether a node announces a table version that no node has yet."""
         slot = self.random.randrange(self.cluster.size)
-        self.cluster.versions[slot] = (1, self.random.choice((1, 2)))
+        self.cluster.ahead[slot] = self.random.choice((0, 1))
         self.world.count("version changed")
 
     def jump_wall_clock(self) -> None:
@@ -209,10 +238,11 @@ class ClusterFaults(Faults):
         seen = self.cluster.ledger.checks.before
         if seen is not None and seen.holders:
             key = self.random.choice(sorted(seen.holders))
+            token = seen.holders[key][-1]
             leader.begin_turn()
-            if leader.node.force_release(key, seen.holders[key]):
+            if leader.node.force_release(key, token):
                 self.world.count("forced release")
-                self.world.beliefs.forced.add(seen.holders[key])
+                self.world.beliefs.forced.add(token)
 
     # Disks
 

@@ -30,7 +30,7 @@ from ticketing_server.storage.retired import refuse_if_retired, retire
 from ticketing_server.storage.store import Sizes, Store
 
 from ticketing_sim.disk import Crashed, SimDirectory
-from ticketing_sim.host import PORT, Host, NamedSecret
+from ticketing_sim.host import PORT, Host
 from ticketing_sim.raft_checks import Durable
 from ticketing_sim.schedule import MS, Broken, Clock
 
@@ -153,8 +153,10 @@ class ClusterHost(Host):
             slot=self.slot, slots=cluster.size, node_id=self.node_id, cluster_id=cluster_id,
             is_durable_alone=cluster.size == 1,
             addresses=tuple(b"n%d:%d" % (slot, PORT) for slot in range(cluster.size)),
-            failover_grace_ms=self.failover_grace_ms,
+            failover_grace_ms=self.failover_grace_ms, table_version=cluster.releases[self.slot],
         )  # fmt: skip
+        if settings.table_version > 1:
+            cluster.upgraded.add(self.node_id)
         self.is_alive = True
         self.node = self.engine = ClusterNode(
             settings, restored, file, self._entropy(), self.clock.wall_ms,
@@ -174,8 +176,7 @@ class ClusterHost(Host):
 
     def configure(self) -> None:
         """Pass the current limits to the node."""
-        secrets = (NamedSecret("sim", self.world.secret),)
-        self.node.configure(self.limits, secrets, self.clock.now_ns())
+        self.node.configure(self.limits, self.world.secrets, self.clock.now_ns())
 
     def crash(self, *, is_power: bool) -> None:
         """Kill the process.
@@ -221,9 +222,12 @@ class ClusterHost(Host):
 
     def hello(self) -> PeerHello:
         """Return the hello message that the node sends to its peers."""
+        lowest, highest = self.node.table_versions
+        if highest > 1 or self.world.is_plain:
+            highest += self.cluster.ahead[self.slot]
         return PeerHello(
             self.node_id, self.slot, self.node.cluster_id, self.node.is_empty,
-            b"n%d:%d" % (self.slot, PORT), self.cluster.versions[self.slot],
+            b"n%d:%d" % (self.slot, PORT), (lowest, highest),
         )  # fmt: skip
 
     # Turns (event loop iterations)
@@ -232,6 +236,7 @@ class ClusterHost(Host):
         """Check the log entries that the node has applied, and perform the I/O it requested."""
         node, cluster = self.node, self.cluster
         self._check_applied()
+        cluster.check_version(self)
         cluster.raft_checks.revealed(self.node_id, node.cluster_id)
         raft = node.raft
         if raft.role == LEADER and cluster.raft_checks.leads(raft):
@@ -490,7 +495,7 @@ class ClusterHost(Host):
         super()._write(outputs)
 
     def _check_said(self, number: int, data: bytes) -> None:
-        """Check that the replies sent to a version 4 client are consistent with the log."""
+        """Check that the replies sent to a client of version 4 or 5 are consistent with the log."""
         end = self.sockets.get(number)
         if end is None or end.protocol != 4 or not data:
             return

@@ -24,11 +24,11 @@ _TIMER_NS = 1000 * MS
 
 
 class NamedSecret(NamedTuple):
-    """A secret, and the name used for it in log messages."""
+    """A secret, with its name for log messages and the prefix of its keys."""
 
     name: str
     value: bytes
-    prefix: bytes | None = b""
+    prefix: bytes = b""
 
 
 class Host(Process):

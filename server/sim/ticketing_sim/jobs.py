@@ -1,6 +1,6 @@
 """Simulates programs that acquire, hold, extend, hand over and release tickets.
 
-The programs also occasionally abandon a request.
+The programs also occasionally abandon a request, or ask who holds a key.
 """
 
 from __future__ import annotations
@@ -9,16 +9,18 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from ticketing._core.records import HeldTicket, Request
+from ticketing._wire.constants_gen import HOLDER_LIMIT_SHARED
 from ticketing.errors import LostError, NotHeldError, TicketingError
 
 from ticketing_sim.client import Call, SimClient
-from ticketing_sim.schedule import MS
+from ticketing_sim.schedule import MS, Broken
 
 if TYPE_CHECKING:
     from ticketing_sim.world import World
 
 LEASES_S = (0.3, 0.6, 1.0, 2.0, 3.0, 6.0)
 WAITS_S = (0.0, 0.1, 0.5, 1.5, 3.0, 6.0)
+_LIMITS = (1, 1, 2, 2, 3, HOLDER_LIMIT_SHARED, HOLDER_LIMIT_SHARED, HOLDER_LIMIT_SHARED)
 _THINK_MS = 300
 _HOLDS_MS = (0, 0, 5, 20, 100, 300, 900)
 
@@ -51,6 +53,8 @@ class Job:
         self._done = done
         self._request: Request | None = None
         self._call: Call | None = None
+        self.keys: list[bytes] = []
+        self.limit = 1
 
     def begin(self) -> None:
         """Acquire a key or a set of keys."""
@@ -59,18 +63,42 @@ class Job:
         wanted = [random.choice(keys)]
         if random.random() < 0.25:
             wanted = random.sample(keys, min(len(keys), random.choice((2, 2, 3))))
+        self.keys = wanted
+        if not self.world.is_plain and len(wanted) == 1:
+            if random.random() < 0.1:
+                self._inspect()
+                return
+            self.limit = random.choice(_LIMITS)
+        is_reader = self.limit == HOLDER_LIMIT_SHARED
         waits = random.random() >= 0.2
-        self._call = Call(client, f"acquire {wanted}", self._acquired)
+        self._call = Call(client, f"acquire {wanted}", self._acquired, wanted)
         now_ns = client.clock.now_ns()
         self._request = client.core.acquire(
             wanted, lease=random.choice(LEASES_S), auto_extend=random.random() < 0.4,
             wait_timeout=random.choice(WAITS_S) if waits else None,
             waiter=self._call, now_ns=now_ns,
+            limit=None if is_reader or self.limit == 1 else self.limit, shared=is_reader,
         )  # fmt: skip
         self.world.count("acquire")
         if random.random() < 0.1:
             client.later(random.randrange(800 * MS), "give up", self._give_up)
         client.settle()
+
+    def _inspect(self) -> None:
+        client = self.client
+        call = Call(client, f"inspect {self.keys}", self._inspected, self.keys)
+        client.core.inspect(self.keys[0], call, client.clock.now_ns())
+        client.settle()
+
+    def _inspected(self, answer: Any, error: TicketingError | None) -> None:
+        if error is None:
+            self.world.count("inspected")
+            count, _, _, holders = answer
+            names = {"", *self.world.clients}
+            for _, limit, _, label in holders:
+                if count > limit or label.partition(";")[0] not in names:
+                    raise Broken(f"{self.client.name} inspects {self.keys}, and gets {answer}")
+        self._done()
 
     def _give_up(self) -> None:
         if self._call is not None and not self._call.is_settled:
@@ -88,7 +116,7 @@ class Job:
             self._done()
             return
         self.world.count("granted")
-        self.client.begin_belief(ticket, is_adopted=False)
+        self.client.begin_belief(ticket, is_adopted=False, limit=self.limit)
         self._hold(ticket)
 
     def _hold(self, ticket: HeldTicket) -> None:
@@ -134,24 +162,24 @@ class Job:
         if reference is not None:
             self.world.count("handed over")
             other = self.random.choice(self.world.living_clients())
-            other.later(
-                self.random.randrange(30 * MS), "adopt", _adopt, self.world, other, reference
-            )
+            other.later(self.random.randrange(30 * MS), "adopt", _adopt, self, other, reference)
         self._done()
 
 
-def _adopt(world: World, client: SimClient, reference: str) -> None:
+def _adopt(giver: Job, client: SimClient, reference: str) -> None:
     if client.core.is_closed:
         return
+    world = giver.world
     job = Job(world, client, lambda: None)
+    job.keys, job.limit = giver.keys, giver.limit
 
     def adopted(ticket: HeldTicket | None, error: TicketingError | None) -> None:
         if ticket is not None:
             world.count("adopted")
-            client.begin_belief(ticket, is_adopted=True)
+            client.begin_belief(ticket, is_adopted=True, limit=job.limit)
             job._hold(ticket)
 
-    call = Call(client, f"adopt {reference}", adopted)
+    call = Call(client, f"adopt {reference}", adopted, job.keys)
     lease = client.random.choice(LEASES_S)
     client.core.adopt(reference, lease, client.random.random() < 0.5, call, client.clock.now_ns())
     client.settle()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from ticketing_server.cluster.entries import decode_noop
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
@@ -24,7 +25,7 @@ from ticketing_sim.table_view import view
 _CONFIRMING = frozenset(
     (
         c.REPLY_GRANTED, c.REPLY_TIMED_OUT, c.REPLY_OVERLOADED, c.REPLY_RELEASED, c.REPLY_NOT_HELD,
-        c.REPLY_EXTENDED, c.REPLY_CANCELLED, c.REPLY_DROPPED,
+        c.REPLY_EXTENDED, c.REPLY_CANCELLED, c.REPLY_DROPPED, c.REPLY_HOLDERS,
     )
 )  # fmt: skip
 
@@ -78,6 +79,9 @@ class Ledger:
             self.commands += sum(len(commands) for _, commands in runs)
         elif entry.kind == NOOP:
             asked.began_term = True
+            version = decode_noop(entry.payload, entry.term).table_version
+            if version < self.table.version:
+                raise Broken(f"the table version falls to {version} at entry {entry.index}")
             if view(self.table).has_held_back:
                 self._count("failover while some were held back")
         was_held_back = self.table.held_back

@@ -38,11 +38,12 @@ class NativeWatch:
         """Record a new connection."""
         self._links[link.number] = link
         self._sessions[link.number] = Session(bytes(32))
+        self._sessions[link.number].version = link.protocol
         self._record(batches.connect(link))
         self._inbox.connect(link)
 
     def feed(self, number: int, data: bytes) -> Any:
-        """Record version 4 requests."""
+        """Record requests of version 4 or 5."""
         self._runs.append((self._links[number], self._sessions[number].take(data, []).commands))
         return self._inbox.feed(number, data)
 

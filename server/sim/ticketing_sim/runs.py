@@ -27,6 +27,7 @@ RARE = (
     "disk error", "forced release", "adopted", "event taken_over", "event idle_timeout",
     "version 3 granted", "version 3 undecided", "quiet client looked at",
     "trial: slow disks", "trial: hung disk", "trial: reverted follower", "node retired",
+    "inspected", "forbidden", "upgrade pending", "event table_version", "old node refused",
 )  # fmt: skip
 """Events that must happen at least once in every CI run."""
 

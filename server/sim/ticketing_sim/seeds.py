@@ -22,15 +22,27 @@ Together, they are known to trigger every event in `runs.RARE`.
 """
 DRAWN = 52
 """The number of additional seeds that CI derives from a hash of the source code."""
-KEPT = (
+_KEPT_PLAIN = (
     28535462,  # a member with the cluster id but no log never learned that the cluster exists
     2119455962,  # the same bug
     2846230683,  # one write replaced an entry that the reply to the old leader acknowledged
     1498988226,  # slot 0 lost its disk before every member had received the first entry
     684752397,  # slot 0 revealed the cluster id, and then lost power before saving it
 )
+KEPT = (*_KEPT_PLAIN,)
 """Seeds that have exposed bugs. When you add one, describe the bug in a comment."""
+PLAIN = 56
+"""Seeds below this number use only exclusive locks, and their clusters are never upgraded.
+
+They cover a cluster that still has table version 1, and most of the deliberate bugs are known to
+show in them.
+"""
 _SEEDS = 1 << 32
+
+
+def is_plain(seed: int) -> bool:
+    """Return whether a seed runs without limits, inspect requests, prefixes and upgrades."""
+    return seed < PLAIN or seed in _KEPT_PLAIN
 
 
 def of_source() -> Iterator[int]:

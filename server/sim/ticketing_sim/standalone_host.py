@@ -13,7 +13,7 @@ from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.table.batches import Run
 from ticketing_server.table.python.lock_table import LockTable
 
-from ticketing_sim.host import Host, NamedSecret
+from ticketing_sim.host import Host
 from ticketing_sim.native_watch import NativeWatch
 from ticketing_sim.schedule import Clock
 from ticketing_sim.table_checks import TableChecks, asked_by
@@ -43,8 +43,7 @@ class StandaloneHost(Host):
         self.engine = engine = StandaloneEngine(
             first_token(self.clock.wall_ms()), {3: SessionV3, 4: Session}, self.world.draw_table()
         )
-        secrets = (NamedSecret("sim", self.world.secret),)
-        self.engine.configure(self.limits, secrets, self.clock.now_ns())
+        self.engine.configure(self.limits, self.world.secrets, self.clock.now_ns())
         checks, self._checks = self._checks, TableChecks(self.world.beliefs)
         self._checks.granted = checks.granted
         self._checks.ended = set(checks.granted)

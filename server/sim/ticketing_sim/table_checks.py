@@ -37,7 +37,7 @@ def asked_by(runs: Iterable[Run]) -> Asked:
     asked = Asked()
     for link, commands in runs:
         for op, request_id, operand, _ in commands:
-            if op in (wire.ACQUIRE, wire.ACQUIRE_SET):
+            if op in (wire.ACQUIRE, wire.ACQUIRE_SET, wire.ACQUIRE_LIMITED):
                 asked.acquired.add((link.client, request_id))
             elif op == wire.CANCEL:
                 asked.cancelled.add((link.client, operand))
@@ -79,8 +79,9 @@ class TableChecks:
     def _tickets(self, before: View, seen: View, now_ns: int, asked: Asked) -> None:
         for token, ticket in seen.tickets.items():
             if token in before.tickets:
-                if before.tickets[token].owner != ticket.owner:
-                    raise Broken(f"{ticket} was {before.tickets[token]}")
+                was = before.tickets[token]
+                if (was.owner, was.limit) != (ticket.owner, ticket.limit):
+                    raise Broken(f"{ticket} was {was}")
                 continue
             if token in self.granted:
                 raise Broken(f"token {token} is given twice: {ticket}, {self.granted[token]}")
@@ -109,11 +110,16 @@ class TableChecks:
 def _is_whole(seen: View) -> None:
     for ticket in seen.tickets.values():
         for key in ticket.owner[2]:
-            if seen.holders.get(key) != ticket.token:
+            if ticket.token not in seen.holders.get(key, ()):
                 raise Broken(f"{ticket} is half held: {key!r} is {seen.holders.get(key)}'s")
-    for key, token in seen.holders.items():
-        if key not in seen.tickets[token].owner[2]:
-            raise Broken(f"{key!r} is held by {seen.tickets[token]}")
+    for key, tokens in seen.holders.items():
+        for token in tokens:
+            if key not in seen.tickets[token].owner[2]:
+                raise Broken(f"{key!r} is held by {seen.tickets[token]}")
+            if len(tokens) > seen.tickets[token].limit:
+                raise Broken(
+                    f"{key!r} has {len(tokens)} holders, too many for {seen.tickets[token]}"
+                )
     owners = [waiter.owner for waiter in seen.waiters.values()]
     owners += [ticket.owner for ticket in seen.tickets.values()]
     if len(set(owners)) != len(owners):
@@ -124,10 +130,11 @@ def _grants_who_can_be(seen: View) -> None:
     """Check that the table has granted every queued request that it can."""
     if not seen.is_free_to_grant:
         return
-    taken = set(seen.holders)
+    taken = set(seen.pending)
     for waiter in seen.waiters.values():
         if waiter.state != DETACHED:
-            if waiter.state == ATTACHED and taken.isdisjoint(waiter.keys):
+            is_first = waiter.state == ATTACHED and taken.isdisjoint(waiter.keys)
+            if is_first and all(seen.has_room(key, waiter.limit) for key in waiter.keys):
                 raise Broken(f"{waiter} could be granted, and waits")
             taken.update(waiter.keys)
 
@@ -162,7 +169,7 @@ def _waiters(before: View, seen: View, now_ns: int, asked: Asked) -> None:
     for joined, waiter in before.waiters.items():
         now = seen.waiters.get(joined)
         if now is not None:
-            if now.owner != waiter.owner:
+            if (now.owner, now.limit) != (waiter.owner, waiter.limit):
                 raise Broken(f"{waiter} became {now}")
             continue
         owner = waiter.owner[:2]

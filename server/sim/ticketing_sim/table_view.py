@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from ticketing_server.table.python.holders import Holders, limit_of
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.queues import Queue, Waiter
 from ticketing_server.table.python.state import keys_of
@@ -25,6 +26,7 @@ class SeenTicket(NamedTuple):
     began_ns: int
     client: bytes
     """The id of the client to notify if the server drops the ticket."""
+    limit: int
 
 
 class SeenWaiter(NamedTuple):
@@ -43,6 +45,7 @@ class SeenWaiter(NamedTuple):
     grace_end_ns: int | None
     leaves: bool
     """True if the waiter can't reattach after losing its connection."""
+    limit: int
 
     @property
     def keys(self) -> tuple[bytes, ...]:
@@ -55,13 +58,20 @@ class View(NamedTuple):
 
     tickets: dict[int, SeenTicket]
     """Maps each token to its ticket."""
-    holders: dict[bytes, int]
-    """Maps each held key to its ticket's token."""
+    holders: dict[bytes, list[int]]
+    """Maps each held key to the tokens of its tickets, oldest first."""
     waiters: dict[int, SeenWaiter]
     """The waiters in arrival order, keyed by sequence number."""
     next_token: int
     is_free_to_grant: bool
     """Whether the table may grant tickets. False while a grace period is blocking grants."""
+    pending: frozenset[bytes] = frozenset()
+    """The keys whose eligible waiters the table has left for its next step."""
+
+    def has_room(self, key: bytes, limit: int) -> bool:
+        """Return whether a key's holders and one more with this limit tolerate each other."""
+        tokens = self.holders.get(key, ())
+        return len(tokens) < limit and all(len(tokens) < self.tickets[t].limit for t in tokens)
 
     @property
     def has_held_back(self) -> bool:
@@ -72,15 +82,17 @@ class View(NamedTuple):
 def view(table: LockTable) -> View:
     """Return the current contents of a table."""
     tickets: dict[int, SeenTicket] = {}
-    holders: dict[bytes, int] = {}
+    holders: dict[bytes, list[int]] = {}
     for key, slot in table.slots.items():
-        ticket = slot.holder if isinstance(slot, Queue) else slot
-        if ticket is not None:
+        held = slot.holder if isinstance(slot, Queue) else slot
+        if held is None:
+            continue
+        for ticket in held if isinstance(held, Holders) else (held,):
             token = int.from_bytes(ticket[0], "big")
-            holders[key] = token
+            holders.setdefault(key, []).append(token)
             owner = (ticket[1], ticket[2], keys_of(ticket))
             tickets[token] = SeenTicket(
-                token, owner, table.lease_end(ticket), ticket[4][2], ticket[5]
+                token, owner, table.lease_end(ticket), ticket[4][2], ticket[5], limit_of(ticket)
             )
     waiters = [
         SeenWaiter(
@@ -92,6 +104,7 @@ def view(table: LockTable) -> View:
             waiter.wait_end_ns if waiter.wait_bucket is not None else None,
             waiter.grace_end_ns if waiter.grace_bucket is not None else None,
             waiter.link is not None and waiter.link.leaves,
+            waiter.limit,
         )
         for owned in table.waiting.values()
         for waiter in owned
@@ -99,7 +112,7 @@ def view(table: LockTable) -> View:
     waiters.sort()
     return View(
         tickets, holders, {waiter.joined: waiter for waiter in waiters}, table.next_token,
-        table._grace_until is None,
+        table._grace_until is None, frozenset(table.pending),
     )  # fmt: skip
 
 

@@ -13,7 +13,7 @@ from ticketing._core.records import HeldTicket
 from ticketing._core.urls import Endpoint
 from ticketing.errors import TicketingError
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.limits import Limits
+from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 
 from ticketing_sim.client import Call, SimClient
 from ticketing_sim.cluster import Cluster
@@ -61,6 +61,8 @@ class Trials:
         for host in cluster.hosts:
             host.limits, host.sync_ns = Limits(keepalive_s=1), 2 * MS
             host.failover_grace_ms = 300
+            if not world.is_plain:
+                cluster.releases[host.slot] = TABLE_VERSION
             if host.is_alive:
                 host.crash(is_power=False)
             cluster.start(host)
@@ -138,6 +140,7 @@ class Trials:
         leader = self.cluster.leader()
         return leader is not None and all(
             host.is_alive
+            and host.node.table.version == self.cluster.releases[host.slot]
             and not host.node.readiness.why_not()
             and host.node.replica.index == leader.node.raft.log.last_index
             for host in self.cluster.hosts

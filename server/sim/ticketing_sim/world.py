@@ -21,10 +21,11 @@ from ticketing_sim.client_v3 import ClientV3
 from ticketing_sim.cluster import Cluster
 from ticketing_sim.cluster_faults import ClusterFaults
 from ticketing_sim.faults import Faults
-from ticketing_sim.host import PORT, Host
+from ticketing_sim.host import PORT, Host, NamedSecret
 from ticketing_sim.jobs import Worker
 from ticketing_sim.network import Network
 from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
+from ticketing_sim.seeds import is_plain
 from ticketing_sim.standalone_host import StandaloneHost
 from ticketing_sim.streams import Switchboard
 from ticketing_sim.table_checks import TableChecks
@@ -72,6 +73,10 @@ class World:
         self.switchboard = Switchboard(self.network)
         self.beliefs = Beliefs()
         self.secret = b"the secret of this world"
+        self.is_plain = is_plain(seed)
+        self._teams = self.stream("teams")
+        prefix = self._teams.choice((b"key", b"key 0"))
+        self.secrets = (NamedSecret("sim", self.secret), NamedSecret("team", b"restricted", prefix))
         self.fingerprint: bytes | None = None
         self.keys = [b"key %d" % number for number in range(self.random.choice((1, 2, 4)))]
         if len(self.keys) < 2:
@@ -128,7 +133,9 @@ class World:
         endpoints = [Endpoint(host.name, PORT) for host in self.hosts]
         self.random.shuffle(endpoints)
         clock = Clock(self.schedule, self.stream(f"clock {life}"))
-        client = SimClient(self, name, clock, self.stream(life), endpoints)
+        is_restricted = not self.is_plain and self._teams.random() < 0.2
+        secret = self.secrets[is_restricted]
+        client = SimClient(self, name, clock, self.stream(life), endpoints, secret=secret)
         self.clients[name] = client
         for _ in range(client.random.randrange(1, 4)):
             Worker(self, client)

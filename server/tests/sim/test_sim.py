@@ -38,7 +38,7 @@ def digest(seed: int, hash_seed: str) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 2, 3])
+@pytest.mark.parametrize("seed", [0, 2, 3, 59])
 def test_same_seed_gives_same_trace_whatever_the_order_of_sets(seed: int) -> None:
     one, other = digest(seed, "1"), digest(seed, "2")
     assert one == other
@@ -117,6 +117,17 @@ def test_beliefs_that_overlap_are_seen() -> None:
         beliefs.begin(Belief("d", 1, (b"x",), lambda: True), is_adopted=False)
 
 
+def test_beliefs_beyond_the_smallest_limit_are_seen() -> None:
+    beliefs = Beliefs()
+    beliefs.begin(Belief("a", 5, (b"x",), lambda: True, 3), is_adopted=False)
+    beliefs.begin(Belief("b", 4, (b"x",), lambda: True, 2), is_adopted=False)
+    with pytest.raises(Broken, match="believes to hold"):
+        beliefs.begin(Belief("c", 6, (b"x",), lambda: True, 3), is_adopted=False)
+    beliefs.begin(Belief("writer", 8, (b"y",), lambda: False), is_adopted=False)
+    with pytest.raises(Broken, match="after 8"):
+        beliefs.begin(Belief("reader", 7, (b"y",), lambda: True, 2), is_adopted=False)
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_write_that_was_held_up_comes_before_what_arrived_meanwhile(seed: int) -> None:
     """A resumed process completes its pending write before it handles newer input.
@@ -178,10 +189,14 @@ def test_a_simulation_that_is_killed_leaves_no_process_behind() -> None:
 
 
 @pytest.mark.parametrize(
-    "seed", [s if s in (0, 1, 10) else pytest.param(s, marks=pytest.mark.slow) for s in range(12)]
+    "seed",
+    [
+        seed if seed in (1, 56, 66) else pytest.param(seed, marks=pytest.mark.slow)
+        for seed in (*range(12), *range(56, 68))
+    ],
 )
 def test_seeds_with_the_compiled_table(seed: int) -> None:
     pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
-    outcome = play(seed, SIMULATED_S, engine="native" if seed < 10 else "mixed")
+    outcome = play(seed, SIMULATED_S, engine="native" if seed % seeds.PLAIN < 10 else "mixed")
     assert not outcome.failure
     assert outcome.counters["start with the compiled table"]
