@@ -15,7 +15,18 @@ import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
 
-from measure import against, clients, clusters, command, daemon, load, machine, servers, table
+from measure import (
+    against,
+    clients,
+    clusters,
+    command,
+    daemon,
+    load,
+    machine,
+    other_servers,
+    servers,
+    table,
+)
 from measure.figure import Figure, Plan, Result
 from measure.figures import FIGURES
 from measure.servers import BenchError
@@ -75,7 +86,7 @@ def read_arguments() -> argparse.Namespace:
         "--against",
         type=Path,
         metavar="FOLDER",
-        help="with --clients: compare each client with the same client of the checkout in FOLDER",
+        help="compare the servers, or with --clients each client, with the checkout in FOLDER",
     )
     parser.add_argument(
         "--check-gates", action="store_true", help="exit with 1 if a gate is not met or undecided"
@@ -88,11 +99,17 @@ def read_arguments() -> argparse.Namespace:
         parser.error("--rounds, --kills and --seconds must be greater than 0")
     if not arguments.disk.is_dir():
         parser.error(f"--disk {arguments.disk} is not a folder")
-    if arguments.against is not None and arguments.clients is None:
-        parser.error("--against needs --clients")
+    if arguments.against is not None and arguments.only:
+        parser.error("--against can't be combined with --only")
     if arguments.against is not None and not (arguments.against / "clients").is_dir():
         parser.error(f"--against {arguments.against} is not a checkout: it has no folder clients")
     return arguments
+
+
+def plan_of(arguments: argparse.Namespace) -> Plan:
+    return Plan(
+        arguments.python, arguments.rounds, arguments.seconds, arguments.kills, arguments.disk
+    )
 
 
 def measure(figure: Figure, plan: Plan) -> Result:
@@ -121,9 +138,7 @@ def compare_clients(arguments: argparse.Namespace) -> int:
     """Run the client benchmarks instead of the server benchmarks."""
     if not servers.redis_version():
         raise BenchError(servers.REDIS_MISSING)
-    plan = Plan(
-        arguments.python, arguments.rounds, arguments.seconds, arguments.kills, arguments.disk
-    )
+    plan = plan_of(arguments)
     if arguments.against is None:
         print(clients.run(plan, arguments.clients))
         if not arguments.clients or "python" in arguments.clients:
@@ -140,6 +155,9 @@ def main() -> int:
     if arguments.clients is not None:
         return compare_clients(arguments)
     load.build()
+    if arguments.against is not None:
+        print(*other_servers.compare(plan_of(arguments), arguments.against.resolve()), sep="\n")
+        return 0
     figures = [each for each in FIGURES if not arguments.only or each.name in arguments.only]
     needed = {name for figure in figures for name in figure.needs}
     versions = {name: VERSIONS[name]() for name in sorted(needed)}
@@ -154,9 +172,7 @@ def main() -> int:
         machine.check_disk(arguments.disk)
     where = machine.describe(arguments.python, arguments.disk)
     where |= {name: version or "missing" for name, version in versions.items()}
-    plan = Plan(
-        arguments.python, arguments.rounds, arguments.seconds, arguments.kills, arguments.disk
-    )
+    plan = plan_of(arguments)
     ceiling = load.ceiling(plan.seconds)
     where["generator"] = f"{ceiling / 1e6:.1f} M requests/s against a server that only answers"
     where["rounds"] = f"{plan.rounds} of {plan.seconds:g} s"

@@ -29,6 +29,7 @@ struct slot {
 struct connection {
     int fd;
     unsigned number;
+    unsigned limit;           /* of its acquire requests */
     uint64_t last_request_id;
     uint64_t last_reply_id;   /* Redis, whose replies come in order and carry no id */
     uint64_t last_token;      /* tokens increase within a connection */

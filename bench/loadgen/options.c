@@ -23,6 +23,7 @@ static const char usage[] =
     "  --in-flight W            requests in flight on each connection, 1 to 100000 (64)\n"
     "  --key-bytes N or A-B     length of the keys, 8 to 128 (10)\n"
     "  --keys N                 job contended: keys that all the slots queue for (320)\n"
+    "  --limit N                job contended: holders of each key; 1 to 65534 (1)\n"
     "  --distinct-keys          each acquire takes a key never used before\n"
     "  --hold N                 tickets to hold during the job, or as job hold itself (0, 100000)\n"
     "  --seconds S              how long to measure (5); with job hold: how long to hold (0)\n"
@@ -114,8 +115,8 @@ static const char *protocol(const char *text)
 
 enum flag {
     HELP = 256, PROTOCOL, JOB, HOST, PORT, UNIX, CLUSTER, SECRET, CONNECTIONS, IN_FLIGHT,
-    KEY_BYTES, KEYS, DISTINCT_KEYS, HOLD, SECONDS, WARMUP, REQUESTS, LEASE_MS, WAIT_MS, LEASE_SPREAD, CPU,
-    SERVER_PID, JSON
+    KEY_BYTES, KEYS, LIMIT, DISTINCT_KEYS, HOLD, SECONDS, WARMUP, REQUESTS, LEASE_MS, WAIT_MS,
+    LEASE_SPREAD, CPU, SERVER_PID, JSON
 };
 
 static const struct option long_options[] = {
@@ -131,6 +132,7 @@ static const struct option long_options[] = {
     {"in-flight", required_argument, NULL, IN_FLIGHT},
     {"key-bytes", required_argument, NULL, KEY_BYTES},
     {"keys", required_argument, NULL, KEYS},
+    {"limit", required_argument, NULL, LIMIT},
     {"distinct-keys", no_argument, NULL, DISTINCT_KEYS},
     {"hold", required_argument, NULL, HOLD},
     {"seconds", required_argument, NULL, SECONDS},
@@ -159,6 +161,7 @@ static void take(struct options *options, int option, const char *text)
     case IN_FLIGHT: options->in_flight = (unsigned)whole("in-flight", text, 1, 100000); break;
     case KEY_BYTES: key_bytes(options, text); break;
     case KEYS: options->keys = (unsigned)whole("keys", text, 1, 10000000); break;
+    case LIMIT: options->limit = (unsigned)whole("limit", text, 1, 0xFFFE); break;
     case DISTINCT_KEYS: options->distinct_keys = true; break;
     case HOLD: options->hold = whole("hold", text, 0, 100000000); break;
     case SECONDS: options->seconds = seconds("seconds", text); break;
@@ -186,6 +189,8 @@ static void check(struct options *options)
         fail_usage("--cluster needs --protocol ticketing and can't be used with --unix");
     if (options->distinct_keys && options->job == JOB_CONTENDED)
         fail_usage("--distinct-keys and --job contended can't be combined");
+    if (options->limit > 1 && options->job != JOB_CONTENDED)
+        fail_usage("--limit needs --job contended");
     if (options->requests % 2 != 0)
         fail_usage("--requests is %llu; expected an even number: a pair is two requests",
                    (unsigned long long)options->requests);
@@ -201,7 +206,7 @@ void options_read(struct options *options, int argc, char **argv)
     *options = (struct options){
         .protocol = "ticketing", .host = "127.0.0.1", .port = "5225",
         .secret = secret ? secret : "", .job = JOB_PAIRS, .connections = 50, .in_flight = 64,
-        .key_bytes_min = 10, .key_bytes_max = 10, .keys = 320, .seconds = -1,
+        .key_bytes_min = 10, .key_bytes_max = 10, .keys = 320, .limit = 1, .seconds = -1,
         .warmup_seconds = 0.5, .lease_ms = 30000, .wait_ms = 20000, .lease_spread = 1, .cpu = -1,
     };
     int option;

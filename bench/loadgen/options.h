@@ -23,6 +23,7 @@ struct options {
     unsigned in_flight;     /* per connection */
     unsigned key_bytes_min, key_bytes_max;
     unsigned keys;          /* contended: how many keys all slots share */
+    unsigned limit;         /* contended: how many holders each key may have */
     bool distinct_keys;     /* use a new key for each acquire */
     uint64_t hold;          /* tickets held in the background */
     double seconds, warmup_seconds;

@@ -57,7 +57,7 @@ static void print_json(const struct run *run, const struct figures *figures)
     printf("\"seconds\": %.6f, \"requests\": %llu, \"requests_per_s\": %.1f, ", figures->seconds,
            (llu)figures->requests, figures->requests_per_s);
     print_latency_json("latency", &run->latency);
-    if (run->shared_keys)
+    if (run->shared_keys && options->limit == 1)
         print_latency_json("hand_off", &run->hand_off);
     if (options->servers > 0)
         printf("\"server_cpu_us_per_request\": %.4f, \"server_rss_kib\": {\"opened\": %llu, "
@@ -95,7 +95,7 @@ static void print_text(const struct run *run, const struct figures *figures)
         printf("requests   %.0f/s (%llu in %.3f s)\n", figures->requests_per_s,
                (llu)figures->requests, figures->seconds);
         print_latency(run->shared_keys ? "release  " : "latency  ", &run->latency);
-        if (run->shared_keys)
+        if (run->shared_keys && options->limit == 1)
             print_latency("hand-off ", &run->hand_off);
         printf("generator  %.3f us CPU per request\n", figures->own_cpu_us);
     }

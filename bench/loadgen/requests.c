@@ -134,10 +134,11 @@ static void check_token(struct run *run, struct connection *connection, const st
     if (run->stage != STAGE_PAIRS || run->shared_keys == NULL)
         return;
     const struct shared_key *shared = &run->shared_keys[slot->key_number];
-    if (shared->release_batch == run->batch)
+    if (shared->release_batch == run->batch && shared->holders >= run->options->limit)
         fail_reply("key %llu was granted with token %llu before token %llu was released",
                    (llu)slot->key_number, (llu)token, (llu)shared->last_token);
-    if (token <= shared->last_token)
+    /* The grants of a semaphore can be read from their connections in any order. */
+    if (token <= shared->last_token && run->options->limit == 1)
         fail_reply("key %llu got token %llu after %llu; tokens must rise",
                    (llu)slot->key_number, (llu)token, (llu)shared->last_token);
 }
@@ -161,10 +162,11 @@ static void take_granted(struct run *run, struct connection *connection, struct 
     }
     if (run->shared_keys != NULL) {
         struct shared_key *shared = &run->shared_keys[slot->key_number];
-        if (run->in_window && shared->released_ns != 0)
+        if (run->in_window && shared->released_ns != 0 && run->options->limit == 1)
             latency_add(&run->hand_off, now_ns - shared->released_ns);
         shared->last_token = token;
         shared->released_ns = now_ns; /* the release is sent right below */
+        shared->holders = shared->release_batch == run->batch ? shared->holders + 1 : 1;
         shared->release_batch = run->batch;
     } else if (run->in_window) {
         latency_add(&run->latency, now_ns - slot->sent_ns);

@@ -16,6 +16,7 @@ struct shared_key {
     uint64_t last_token;
     uint64_t released_ns;   /* when its latest release was sent; 0 before the first */
     uint64_t release_batch; /* the batch at whose end that release is sent */
+    unsigned holders;       /* how many releases are sent at the end of that batch */
 };
 
 struct mark {

@@ -18,11 +18,13 @@ MISSING = (
 @cache
 def program() -> str:
     """Return the path of a release build. Raise OSError if cargo is missing."""
-    if given := os.environ.get("TICKETINGD"):
-        return given
-    target = ENGINE / "target"
-    build = ["cargo", "build", "--release", "--locked", "-pticketingd", f"--target-dir={target}"]
-    subprocess.run(build, cwd=ENGINE, check=True)
+    return os.environ.get("TICKETINGD") or build(ENGINE, ENGINE / "target")
+
+
+def build(sources: Path, target: Path) -> str:
+    """Build the workspace `sources` in the folder `target`, and return the program's path."""
+    words = ["cargo", "build", "--release", "--locked", "-pticketingd", f"--target-dir={target}"]
+    subprocess.run(words, cwd=sources, check=True)
     return str(target / "release" / "ticketingd")
 
 

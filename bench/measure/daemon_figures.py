@@ -21,11 +21,11 @@ from measure.servers import Running
 
 
 @contextmanager
-def running(*, tls: bool = False) -> Iterator[Running]:
+def running(*, tls: bool = False, program: str = "") -> Iterator[Running]:
     """Start ticketingd. With `tls`, the port belongs to a tunnel that adds TLS."""
     with ExitStack() as stack:
         server = stack.enter_context(closing(ServerProcess()))
-        server.program = [daemon.program()]
+        server.program = [program or daemon.program()]
         if tls:
             files = make_certificates(Path(stack.enter_context(tempfile.TemporaryDirectory())))
             server.arguments = [f"--tls-cert={files.server_cert}", f"--tls-key={files.server_key}"]

@@ -51,12 +51,12 @@ def beside_redis(engine: str, **options: Any) -> Callable[[Plan], Iterator[Round
 
 
 def two_loads(
-    first: tuple[str, dict[str, Any]], second: tuple[str, dict[str, Any]]
+    first: tuple[str, dict[str, Any]], second: tuple[str, dict[str, Any]], engine: str
 ) -> Callable[[Plan], Iterator[Round]]:
     """Return a function that alternates between two workloads on the same server."""
 
     def measure(plan: Plan) -> Iterator[Round]:
-        with servers.ticketing(plan.python, *WIDE_LIMITS) as ours:
+        with servers.ticketing(plan.python, "--engine", engine, *WIDE_LIMITS) as ours:
             for _ in range(plan.rounds):
                 yield {
                     name: load.run(ours, seconds=plan.seconds, **options)
@@ -170,6 +170,7 @@ def _cpu_figure(
     gate: float | None,
     first: tuple[str, dict[str, Any]],
     second: tuple[str, dict[str, Any]],
+    engine: str = "auto",
 ) -> Figure:
     return Figure(
         name,
@@ -180,7 +181,7 @@ def _cpu_figure(
         "µs CPU per request",
         gate,
         at_least=False,
-        measure=two_loads(first, second),
+        measure=two_loads(first, second, engine),
     )
 
 
@@ -269,6 +270,20 @@ FIGURES: tuple[Figure, ...] = (
         2.0,
         ("uncontended", {"key_bytes": "8-40"}),
         ("contended", {"job": "contended", "keys": 320, "key_bytes": "8-40"}),
+    ),
+    *(
+        _cpu_figure(
+            name,
+            f"{table}, hand-offs of a lock → of a semaphore with limit 3",
+            2.0,
+            ("lock", {"job": "contended", "keys": 320}),
+            ("semaphore", {"job": "contended", "keys": 320, "limit": 3}),
+            engine,
+        )
+        for name, table, engine in (
+            ("semaphore", "default table", "auto"),
+            ("semaphore-python", "Python table", "python"),
+        )
     ),
     _engine_figure("engines", "lock table in Python → compiled, 50 × 64", 0.5, in_flight=64),
     _engine_figure(

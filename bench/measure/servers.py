@@ -9,7 +9,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from importlib.metadata import PackageNotFoundError, version
@@ -66,9 +66,11 @@ def redis_version() -> str:
 
 
 @contextmanager
-def ticketing(python: str, *options: str) -> Iterator[Running]:
+def ticketing(
+    python: str, *options: str, variables: Mapping[str, str] | None = None
+) -> Iterator[Running]:
     """Start a Ticketing server, using the given Python interpreter."""
-    with closing(ServerProcess()) as server:
+    with closing(ServerProcess(env=variables)) as server:
         configure(server, python, options)
         server.begin()
         os.sched_setaffinity(server.pid, {SERVER_CPU})

@@ -17,7 +17,8 @@ NAMES = {
 }
 
 
-def _span(spread: Spread, digits: int = 2, scale: float = 1.0) -> str:
+def span(spread: Spread, digits: int = 2, scale: float = 1.0) -> str:
+    """Return a median, followed by the range in brackets."""
     middle, least, most = (
         f"{value * scale:,.{digits}f}" for value in (spread.median, spread.least, spread.most)
     )
@@ -25,7 +26,7 @@ def _span(spread: Spread, digits: int = 2, scale: float = 1.0) -> str:
 
 
 def _thousands(spread: Spread) -> str:
-    return _span(spread, 0 if spread.median >= 50_000 else 1, 1e-3)
+    return span(spread, 0 if spread.median >= 50_000 else 1, 1e-3)
 
 
 def _gate(result: Result) -> str:
@@ -47,7 +48,7 @@ def _throughput_row(result: Result) -> list[str]:
     return [
         result.figure.title,
         *(_thousands(result.side(name)) for name in sides),
-        _span(result.ratio),
+        span(result.ratio),
         f"{cpu[0]:.2f} / {cpu[1]:.2f}",
         f"{p99[0]:.2f} / {p99[1]:.2f}",
         _gate(result),
@@ -70,7 +71,7 @@ def _hand_off_row(result: Result) -> list[str]:
         f"{result.side(name).median:,.0f} / {result.side(name, p99_us).median:,.0f}"
         for name in (result.figure.first, result.figure.second)
     ]
-    return [result.figure.title, *sides, _span(result.ratio), _gate(result)]
+    return [result.figure.title, *sides, span(result.ratio), _gate(result)]
 
 
 def _own_row(result: Result) -> list[str]:
@@ -78,9 +79,9 @@ def _own_row(result: Result) -> list[str]:
     return [
         figure.title,
         figure.unit,
-        _span(result.side(figure.first)),
-        _span(result.side(figure.second)),
-        _span(result.ratio, 3 if result.ratio.median < 0.2 else 2),
+        span(result.side(figure.first)),
+        span(result.side(figure.second)),
+        span(result.ratio, 3 if result.ratio.median < 0.2 else 2),
         _gate(result),
     ]
 

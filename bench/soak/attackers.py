@@ -28,6 +28,7 @@ LEASES = 1_000_000
 """The highest number of keys that an attacker holds."""
 WAITERS = 99_000
 """The number of requests that an attacker queues for one key, just below the server's limit."""
+READERS = 100_000
 LATE_MS_MAX = 50
 """How long a backlog of expired leases may delay a waiter."""
 IDLE_CONNECTIONS = 10_000
@@ -114,7 +115,7 @@ class _Stream:
 
 
 class Connection(_Stream):
-    """A version 4 client connection."""
+    """A client connection of the current protocol version."""
 
     def __init__(self, address: tuple[str, int], client_id: int, number: int = 1) -> None:
         """Connect to the server and complete the handshake."""
@@ -177,6 +178,12 @@ def acquire(number: int, *keys: bytes, wait_ms: int = FOREVER, lease_ms: int = 6
     if len(keys) == 1:
         return _frame(c.OP_ACQUIRE, head + keys[0])
     return _frame(c.OP_ACQUIRE_SET, head + _key_set(keys))
+
+
+def acquire_shared(number: int, key: bytes, lease_ms: int) -> bytes:
+    """Encode a reader's acquire request."""
+    head = pack(">QIIH", number, FOREVER, lease_ms, c.HOLDER_LIMIT_SHARED)
+    return _frame(c.OP_ACQUIRE_LIMITED, head + key)
 
 
 def acquire_v3(number: int, *keys: bytes, wait_s: int = 250) -> bytes:
@@ -406,6 +413,33 @@ def fill_all_queues(victim: Victim) -> None:
     attacker.flood(frames())
 
 
+def grant_many_readers(victim: Victim) -> None:
+    """Queue `READERS` readers behind a writer and release it, five times.
+
+    The readers' tickets are released in odd rounds, and expire together in even rounds.
+    """
+    attacker = Connection(victim.address, 666)
+    for turn in range(5):
+        key, lease_ms = b"k%d" % turn, 600_000 if turn % 2 else 1_000
+        attacker.send([acquire(1, key)])
+        writer = attacker.read_token()
+        attacker.send(acquire_shared(2 + number, key, lease_ms) for number in range(READERS))
+        attacker.send([release(writer, key)])
+        tokens, ended = [], 0
+        while len(tokens) < READERS or (ended < READERS and not turn % 2):
+            op, body = attacker.read_frame()
+            if op == c.REPLY_GRANTED:
+                tokens.append(body[8:16])
+            elif op == c.REPLY_DROPPED:
+                ended += 1
+            elif op != c.REPLY_RELEASED:
+                sys.exit(f"a reader was not granted the key: {op} {body!r}")
+        for first in range(0, READERS if turn % 2 else 0, _BATCH):
+            attacker.send(release(token, key) for token in tokens[first : first + _BATCH])
+            if {attacker.read_frame()[0] for _ in range(_BATCH)} != {c.REPLY_RELEASED}:
+                sys.exit("a reader's ticket was not released")
+
+
 def _hold_all(attacker: Connection) -> list[bytes]:
     """Acquire `LEASES` keys, and return their tokens."""
     tokens = []
@@ -439,5 +473,6 @@ ATTACKS: dict[str, Callable[[Victim], None]] = {
         leases_end_with_waiters,
         release_the_oldest_last,
         extend_and_release_all,
+        grant_many_readers,
     )
 }

@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
 
-GREETING = b"TICKET" + bytes([4, 4, 0, 255]) + bytes(range(16))
+GREETING = b"TICKET" + bytes([4, 5, 0, 255]) + bytes(range(16))
 GRANTED = struct.Struct(">BHQQI")
 RELEASED = struct.Struct(">BHQ")
 
@@ -26,7 +26,7 @@ Welcome = tuple[int, str]
 
 
 def honest(op: int, request_id: int, token: int) -> bytes:
-    if op == ord("A"):
+    if op in b"AM":
         return GRANTED.pack(ord("A"), 20, request_id, token, 0)
     if op == ord("R"):
         return RELEASED.pack(ord("R"), 8, request_id)
@@ -102,7 +102,7 @@ class ScriptedServer:
             for op, body in frames:
                 request_id = int.from_bytes(body[:8], "big")
                 with self._lock:
-                    self._token += op == ord("A")
+                    self._token += op in b"AM"
                     token = self._token
                 connection.sendall(self._answer(op, request_id, token))
         except (OSError, StopIteration):

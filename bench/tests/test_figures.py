@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from measure import machine, servers, table
+from measure import machine, other_servers, servers, table
 from measure.figure import Result, Spread
 from measure.figures import FIGURES
 
@@ -73,6 +73,16 @@ def test_the_table_says_what_is_not_met() -> None:
     assert "| 100 (100–100) | 150 (150–150) | 1.50 (1.50–1.50) |" in text
     assert "≥ 2 NOT MET" in text
     assert "≤ 1.5 met" in text
+
+
+@pytest.mark.parametrize(
+    ("ours", "control", "is_met"), [(1.02, 1.0, True), (1.05, 1.0, False), (1.05, 1.06, True)]
+)
+def test_a_server_may_differ_from_the_other_checkout_as_much_as_the_control(
+    ours: float, control: float, is_met: bool
+) -> None:
+    values = {"other": [1.0] * 3, "ours": [ours] * 3, "control": [1.0, 1.0, control]}
+    assert other_servers.row("pairs", values).endswith("control met |") == is_met
 
 
 def test_failover_is_judged_by_its_p50_and_p95() -> None:

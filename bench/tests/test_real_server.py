@@ -56,6 +56,17 @@ def test_every_reply_is_right_and_nothing_stays(
     assert (counters.tickets, counters.waiters_attached, counters.waiters_detached) == (0, 0, 0)
 
 
+def test_a_semaphore_is_served(
+    loadgen: Path, start_ticketing_server: Callable[..., ServerThread]
+) -> None:
+    server = start_ticketing_server()
+    job = ("--job", "contended", "--keys", 4, "--limit", 3, "--connections", 5, "--requests", 2000)
+    report(run(loadgen, "--port", server.address[1], "--json", *job))
+    counters = server.counters()
+    assert counters.requests["acquire_limited", "granted"] == 1000
+    assert counters.tickets == 0
+
+
 def test_a_unix_socket_is_served_alike(
     loadgen: Path, start_ticketing_server: Callable[..., ServerThread], tmp_path: Path
 ) -> None:

@@ -1,0 +1,96 @@
+"""Compares the cost of exclusive locks with the servers of another checkout.
+
+Each round measures the other server twice. The ratio of those two runs is the control: it shows
+how large a difference the machine's noise can produce.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial
+from pathlib import Path
+
+from measure import daemon, daemon_figures, load, servers
+from measure.figure import Plan, Spread, server_cpu_us
+from measure.figures import rss_mb
+from measure.servers import Running
+from measure.table import span
+
+RATIO_MAX = 1.03
+JOBS = {"50 × 64": "pairs", "50 × 64, contended": "contended"}
+HELD = 100_000
+
+Start = Callable[[], AbstractContextManager[Running]]
+
+
+def compare(plan: Plan, checkout: Path) -> Iterator[str]:
+    """Yield the lines of a table with a row for each server and workload."""
+    yield "| workload | other checkout | this one | ratio | control | target |"
+    yield "| --- | --- | --- | --- | --- | --- |"
+    with tempfile.TemporaryDirectory(prefix="ticketing-bench-") as folder:
+        for name, other, ours in _servers(plan, checkout, Path(folder)):
+            starts = {"other": other, "ours": ours, "control": other}
+            with ExitStack() as stack:
+                running = {side: stack.enter_context(start()) for side, start in starts.items()}
+                for title, job in JOBS.items():
+                    cpu = {side: partial(_cpu_us, plan, job, running[side]) for side in running}
+                    yield row(f"{name}, {title}, µs CPU per request", _in_turns(cpu, plan.rounds))
+            memory = {side: partial(_held_mb, start) for side, start in starts.items()}
+            yield row(f"{name}, MB with {HELD:,} tickets", _in_turns(memory, min(plan.rounds, 3)))
+
+
+def row(title: str, values: Mapping[str, list[float]]) -> str:
+    """Return the table row for the values of the sides `other`, `ours` and `control`."""
+    ratio, control = (
+        Spread.of([one / other for one, other in zip(values[side], values["other"], strict=True)])
+        for side in ("ours", "control")
+    )
+    said = "met" if ratio.median <= max(RATIO_MAX, control.most) else "NOT MET"
+    spreads = (Spread.of(values["other"]), Spread.of(values["ours"]), ratio, control)
+    cells = (title, *map(span, spreads), f"≤ {RATIO_MAX} or the control {said}")
+    return f"| {' | '.join(cells)} |"
+
+
+def _servers(plan: Plan, checkout: Path, scratch: Path) -> Iterator[tuple[str, Start, Start]]:
+    """Build the other checkout's servers. Yield each one's name, and how to start both sides."""
+    imports = {"PYTHONPATH": os.pathsep.join([str(checkout / "server" / "src"), str(scratch)])}
+
+    def with_table(engine: str) -> tuple[Start, Start]:
+        ours = partial(servers.ticketing, plan.python, "--engine", engine)
+        return partial(ours, variables=imports), ours
+
+    yield "Python table", *with_table("python")
+    if not shutil.which("cargo"):
+        return
+    sources, target = checkout / "server" / "engine", daemon.ENGINE / "target" / "other"
+    install = [plan.python, "-m", "pip", "install", "--quiet", f"--target={scratch}", str(sources)]
+    subprocess.run(install, env=os.environ | {"CARGO_TARGET_DIR": str(target)}, check=True)
+    yield "compiled table", *with_table("native")
+    if (sources / "ticketingd").is_dir():
+        daemon.program()  # Build it before the measurements begin.
+        other = partial(daemon_figures.running, program=daemon.build(sources, target))
+        yield "ticketingd", other, daemon_figures.running
+
+
+def _in_turns(sides: Mapping[str, Callable[[], float]], rounds: int) -> dict[str, list[float]]:
+    values: dict[str, list[float]] = {side: [] for side in sides}
+    order = list(sides)
+    for _ in range(rounds):
+        for side in order:
+            values[side].append(sides[side]())
+        order.append(order.pop(0))
+    return values
+
+
+def _cpu_us(plan: Plan, job: str, server: Running) -> float:
+    return server_cpu_us(load.run(server, job=job, seconds=plan.seconds, warmup=0.2))
+
+
+def _held_mb(start: Start) -> float:
+    with start() as server:
+        return rss_mb("filled")(load.run(server, job="hold", hold=HELD))
