@@ -49,8 +49,8 @@ test("REQ-TICKET-REACH: a grant that nobody receives ends with its lease", async
     assert.equal(await Promise.race([client.acquire("k", RENEWED), sleep(20, "late")]), "late");
   };
   await tooLate();
+  await server.until(({ waiters }) => waiters === 1);
   await holder.release();
-  await server.until(({ tickets, waiters }) => tickets === 1 && waiters === 0);
   const next = other.acquire("k", { waitTimeoutMs: LONG_MS });
   while (warnings.length === 0) {
     await sleep(20);
