@@ -7,7 +7,7 @@ import socket
 import subprocess
 import tarfile
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,8 +18,14 @@ pytest.importorskip("ticketing", reason="the Python client is not installed")
 
 import released_names
 import ticketing.sync
+from patience import eventually
 from ticketing_server.admin.cli.command import main as admin
-from ticketing_server.testing import START_TIMEOUT_S, ClusterProcesses, ServerProcess
+from ticketing_server.testing import (
+    START_TIMEOUT_S,
+    ClusterProcesses,
+    ServerProcess,
+    start_together,
+)
 from write_fixtures import FIXTURES, SETTINGS, contents
 
 EXPECTED = json.loads((FIXTURES / "expected.json").read_text())
@@ -73,6 +79,54 @@ def test_a_backup_is_restored(settings: dict[str, Any], tmp_path: Path) -> None:
     assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
     with ServerProcess(data_dir=str(tmp_path), **settings) as server:
         expect("backup", server.url, lambda: server)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "has_snapshot"),
+    [("durable", False), ("durable", True), ("cluster", True), ("backup", False)],
+)
+def test_everything_is_still_there_after_the_rise_and_a_restart(
+    name: str, has_snapshot: bool, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    """REQ-UPGRADE-REPLAY: the second start reads either both formats, or only a new snapshot."""
+    folder = tmp_path / "data"
+    folder.mkdir()
+    if name == "backup":
+        words = ["--snapshot", str(FIXTURES / "backup"), "--data-dir", str(folder)]
+        assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+    else:
+        unpack(name, folder, 3 if name == "cluster" else 1)
+    cluster = ClusterProcesses(folder, **settings) if name == "cluster" else None
+    nodes = cluster.nodes if cluster else [ServerProcess(data_dir=str(folder), **settings)]
+
+    def leader() -> ServerProcess:
+        return nodes[cluster.leader() if cluster else 0]
+
+    def url() -> str:
+        return (cluster or nodes[0]).url
+
+    def has_risen() -> bool:
+        with (
+            ticketing.sync.connect(url(), connect_for=START_TIMEOUT_S) as client,
+            suppress(ticketing.InvalidArgumentError),
+        ):
+            return client.inspect("orders/42").holder_count == 1
+        return False
+
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.callback(node.close)
+        start_together(nodes)
+        eventually(has_risen, "the table version rises")
+        if has_snapshot:
+            (address,) = leader().values("admin-listen")
+            assert admin(["--address", address, "snapshot", str(tmp_path / "backup")]) == 0
+        for node in nodes:
+            node.terminate()
+        start_together(nodes)
+        assert has_risen()
+        expect(name, url(), leader)
 
 
 def test_flags_variables_routes_and_metrics_still_exist() -> None:
