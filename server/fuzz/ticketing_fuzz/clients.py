@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from ticketing_server.cluster import entries
 from ticketing_server.cluster.replica import Replica
@@ -12,7 +12,7 @@ from ticketing_server.engine.memory import StandaloneEngine
 from ticketing_server.protocol import auth, session_v3
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
+from ticketing_server.protocol.session import ClientSession, Session, Taken
 from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table import batches
@@ -49,15 +49,19 @@ class Secret(NamedTuple):
 
 
 SECRET = Secret()
+RESTRICTED = Secret("team", b"a restricted secret", b"o")
+"""The secret of the second connection, unless that uses version 3."""
+_VERSION_3 = 3
+_LOGGED_VERSIONS = (5, 3, 5)
 
 
 class Play:
     """Runs a fuzz input's steps against an engine with four connections."""
 
-    def __init__(self, protocols: tuple[Literal[3, 4], ...]) -> None:
+    def __init__(self, protocols: tuple[int, ...]) -> None:
         self.now = _DAY_NS
         self.engine = StandaloneEngine(1, {4: Session, 3: SessionV3})
-        self.engine.configure(LIMITS, (SECRET,), self.now)
+        self.engine.configure(LIMITS, (SECRET, RESTRICTED), self.now)
         self._protocols = protocols
         self._numbers = [0] * CONNECTIONS
         self._opened = 0
@@ -70,11 +74,12 @@ class Play:
         self._opened += 1
         number = self._numbers[place] = self._opened
         protocol = self._protocols[place]
+        is_old = protocol == _VERSION_3
         entropy = number.to_bytes(_ENTROPY_BYTES, "big")
-        self.engine.open(number, Peer("tcp", "fuzz", protocol), entropy, self.now)
+        self.engine.open(number, Peer("tcp", "fuzz", 3 if is_old else 4), entropy, self.now)
         if place != STRANGER:
-            hello = _hello if protocol == c.PROTOCOL_VERSION else _answer
-            self.engine.feed(number, hello(entropy, place, number), self.now)
+            hello = _answer(entropy) if is_old else _hello(entropy, place, number, protocol)
+            self.engine.feed(number, hello, self.now)
 
     def step(self, what: int, data: bytes) -> None:
         """Run one step of the fuzz input.
@@ -110,7 +115,7 @@ class Play:
         assert output.connection not in self._closed, "nothing follows the last word"
         if output.close != "no":
             self._closed.add(output.connection)
-        if all(protocol == c.PROTOCOL_VERSION for protocol in self._protocols):
+        if _VERSION_3 not in self._protocols:
             data = output.data
             if data.startswith(c.GREETING_MAGIC):
                 data = data[len(c.GREETING_MAGIC) + 4 + auth.NONCE_BYTES :]
@@ -133,21 +138,22 @@ class Play:
         assert not left.waiters_attached + left.waiters_detached, "somebody waits who is gone"
 
 
-def _hello(entropy: bytes, client: int, number: int) -> bytes:
+def _hello(entropy: bytes, client: int, number: int, version: int) -> bytes:
+    secret = RESTRICTED if client == 1 else SECRET
     greeting = Session(entropy).greeting
     fields = (client + 1).to_bytes(8, "big") + number.to_bytes(4, "big") + bytes(auth.NONCE_BYTES)
-    covered = bytes((c.PROTOCOL_VERSION,)) + fields + b"fuzz"
-    body = covered[:-4] + auth.client_mac(SECRET.value, greeting, covered) + b"fuzz"
+    covered = bytes((version,)) + fields + b"fuzz"
+    body = covered[:-4] + auth.client_mac(secret.value, greeting, covered) + b"fuzz"
     return bytes((c.OP_HELLO,)) + len(body).to_bytes(2, "big") + body
 
 
-def _answer(entropy: bytes, _client: int, _number: int) -> bytes:
+def _answer(entropy: bytes) -> bytes:
     greeting = SessionV3(entropy).greeting
     fingerprint = session_v3.FINGERPRINT_STANDALONE
     return session_v3.client_mac(SECRET.value, greeting, fingerprint)
 
 
-def _play(data: bytes, protocols: tuple[Literal[3, 4], ...]) -> None:
+def _play(data: bytes, protocols: tuple[int, ...]) -> None:
     play = Play(protocols)
     play.turn()
     for what, fed in unpack(data):
@@ -155,17 +161,17 @@ def _play(data: bytes, protocols: tuple[Literal[3, 4], ...]) -> None:
     play.end()
 
 
-def version_4(data: bytes) -> None:
-    """Feed fuzz data to four connections that use protocol version 4."""
-    _play(data, (4, 4, 4, 4))
+def version_5(data: bytes) -> None:
+    """Feed fuzz data to four connections, one of which uses protocol version 4 instead of 5."""
+    _play(data, (5, 5, 4, 5))
 
 
 def version_3(data: bytes) -> None:
     """Feed fuzz data to four connections that share a lock table.
 
-    Three of them use protocol version 3, and the other uses version 4.
+    Three of them use protocol version 3, and the other uses version 5.
     """
-    _play(data, (3, 3, 4, 3))
+    _play(data, (3, 3, 5, 3))
 
 
 def seeds(version: int) -> Iterator[bytes]:
@@ -180,8 +186,31 @@ def seeds(version: int) -> Iterator[bytes]:
     yield pack(*everything, (TIME * CONNECTIONS, second), (AGAIN * CONNECTIONS, b""), *everything)
 
 
+def new_links() -> list[Link]:
+    """Return a link with a label, one of version 3 and a restricted one; see `_LOGGED_VERSIONS`."""
+    return [
+        Link(1, 1, b"client-1", label="müller;go/1".encode()),
+        Link(1, 2, b"client-2", leaves=True),
+        Link(1, 3, b"client-3", label=b"team", prefix=b"o"),
+    ]
+
+
+def _session(version: int) -> ClientSession:
+    if version == _VERSION_3:
+        return SessionV3(bytes(_ENTROPY_BYTES))
+    session = Session(bytes(_ENTROPY_BYTES))
+    session.version = version
+    return session
+
+
+def _run_of(link: Link, taken: Taken) -> batches.TurnRun:
+    if link.leaves:
+        return batches.commands_of_version_3(link, taken.commands)
+    return batches.frames(link, taken.frames, taken.commands)
+
+
 def log(data: bytes) -> None:
-    """Write two clients' commands to a log, and apply it on a leader and on a follower.
+    """Write three clients' commands to a log, and apply it on a leader and on a follower.
 
     The follower must be able to decode anything that clients can send, and must end up with the
     same lock table as the leader.
@@ -189,10 +218,9 @@ def log(data: bytes) -> None:
     leader, follower = Replica(), Replica()
     table = leader.table
     assert isinstance(table, LockTable)
-    sessions = (Session(bytes(_ENTROPY_BYTES)), SessionV3(bytes(_ENTROPY_BYTES)))
+    sessions = [_session(version) for version in _LOGGED_VERSIONS]
     noop = entries.encode_noop(LIMITS, 0, 0)
-    links = [Link(1, number, bytes([number]) * 8, leaves=number > 1) for number in (1, 2)]
-    connects = batches.encode([batches.connect(link) for link in links])
+    connects = batches.encode([batches.connect(link) for link in new_links()])
     for replica in (leader, follower):
         replica.apply(Entry(1, 1, NOOP, _DAY_NS, noop))
         replica.apply(Entry(2, 1, BATCH, _DAY_NS, connects))
@@ -208,10 +236,7 @@ def log(data: bytes) -> None:
             closed.add(number)
         if not taken.commands:
             continue
-        if number:
-            run = batches.commands_of_version_3(link, taken.commands)
-        else:
-            run = batches.frames(link, taken.frames, taken.commands)
+        run = _run_of(link, taken)
         runs = [run]
         if len(run.commands) > 1:
             runs = list(batches.cut(run, 1 + what % (len(run.commands) - 1)))
@@ -226,8 +251,8 @@ def log(data: bytes) -> None:
 
 
 def log_seeds() -> Iterator[bytes]:
-    """Yield seed inputs built from the version 3 and version 4 test vectors."""
-    for number, version in enumerate((4, 3)):
+    """Yield seed inputs built from the version 3 and version 5 test vectors."""
+    for number, version in enumerate(_LOGGED_VERSIONS):
         frames = client_frames(version)
         yield from (pack((number, frame)) for frame in frames)
         whole = [frame for frame in frames if len(frame) > 3][:60]
@@ -235,9 +260,13 @@ def log_seeds() -> Iterator[bytes]:
 
 
 def entry(data: bytes) -> None:
-    """Parse `data` as a log entry payload, and apply the entry if it is valid."""
+    """Parse `data` as a log entry payload, and apply the entry if it is valid.
+
+    The first byte says what follows: `N` a NOOP, `1` a batch for table version 1, or else a batch.
+    """
     replica = Replica()
-    replica.apply(Entry(1, 1, NOOP, _DAY_NS, entries.encode_noop(LIMITS, 0, 0)))
+    version = 1 if data[:1] in (b"N", b"1") else entries.TABLE_VERSION
+    replica.apply(Entry(1, 1, NOOP, _DAY_NS, entries.encode_noop(LIMITS, 0, 0, version)))
     kind = NOOP if data[:1] == b"N" else BATCH
     try:
         replica.apply(Entry(2, 1, kind, _DAY_NS, data[1:]))
@@ -253,15 +282,11 @@ def entry_seeds() -> Iterator[bytes]:
     yield b"N" + entries.encode_noop(LIMITS, 10, 5)
     yield b"B" + batches.encode([connect, batches.detach(link)])
     yield b"B" + batches.encode([batches.force_release(bytes(8), b"k")])
-    for number, version in enumerate((4, 3)):
-        session = (Session, SessionV3)[number](bytes(_ENTROPY_BYTES))
+    for link, version in zip(new_links(), _LOGGED_VERSIONS, strict=True):
         for frame in client_frames(version):
-            taken = session.take(frame, [])
-            if taken.closing is not None or not taken.commands:
-                session = (Session, SessionV3)[number](bytes(_ENTROPY_BYTES))
-                continue
-            if number:
-                run = batches.commands_of_version_3(link, taken.commands)
-            else:
-                run = batches.frames(link, taken.frames, taken.commands)
-            yield b"B" + batches.encode([connect, run])
+            taken = _session(version).take(frame, [])
+            if taken.closing is None and taken.commands:
+                run = _run_of(link, taken)
+                yield b"B" + batches.encode([batches.connect(link), run])
+                if not link.prefix:
+                    yield b"1" + batches.encode([batches.connect(link, 1), run])

@@ -20,7 +20,7 @@ from ticketing_server.storage.wal import read_log, segment_name
 from ticketing_server.table import batches
 from ticketing_server.table.link import Link
 
-from ticketing_fuzz.clients import LIMITS
+from ticketing_fuzz.clients import LIMITS, new_links
 from ticketing_fuzz.steps import client_frames, pack, unpack
 
 LOG_ID = 5
@@ -48,12 +48,16 @@ def snapshot_seeds() -> Iterator[bytes]:
 
     The checksums are omitted, because the fuzz target adds them.
     """
+    plain = [Link(1, number, bytes([number]) * 8, leaves=number == 2) for number in (1, 2, 3)]
+    yield from _snapshots(1, plain, b"ASR")
+    yield from _snapshots(entries.TABLE_VERSION, new_links(), b"MAS")
+
+
+def _snapshots(version: int, links: list[Link], ops: bytes) -> Iterator[bytes]:
     replica = Replica()
-    replica.apply(Entry(1, 1, NOOP, _HOUR_NS, entries.encode_noop(LIMITS, 0, 0)))
-    links = [Link(1, number, bytes([number]) * 8, leaves=number == 2) for number in (1, 2, 3)]
+    replica.apply(Entry(1, 1, NOOP, _HOUR_NS, entries.encode_noop(LIMITS, 0, 0, version)))
     replica.apply(Entry(2, 1, BATCH, _HOUR_NS, batches.encode(map(batches.connect, links))))
-    frames = [frame for frame in client_frames(4) if frame[:1] in (b"A", b"S", b"R")]
-    for frame in frames:
+    for frame in (frame for op in ops for frame in client_frames(5) if frame[0] == op):
         payload = batches.encode([batches.frames(link, frame, []) for link in links])
         try:
             replica.apply(Entry(replica.index + 1, 1, BATCH, _HOUR_NS, payload))
@@ -135,8 +139,9 @@ def _segment(data: bytes) -> bytes:
 def log_seeds() -> Iterator[bytes]:
     """Yield inputs for `log` that contain every kind of record."""
     noop = entries.encode_noop(LIMITS, 0, 0)
-    frame = next(frame for frame in client_frames(4) if frame[:1] == b"A")
-    link = Link(1, 1, b"client-1")
+    frames = client_frames(5)
+    frame = b"".join(next(frame for frame in frames if frame[0] == op) for op in b"AMQ")
+    link = new_links()[0]
     batch = batches.encode([batches.connect(link), batches.frames(link, frame, [])])
     encoder = records.Encoder(0)
     encoder.hard_state(HardState(1, 7))

@@ -25,7 +25,9 @@ class Target:
 TARGETS = {
     target.name: target
     for target in (
-        Target("clients-v4", "clients of version 4", clients.version_4, partial(clients.seeds, 4)),
+        Target(
+            "clients", "clients of versions 4 and 5", clients.version_5, partial(clients.seeds, 5)
+        ),
         Target("clients-v3", "clients of version 3", clients.version_3, partial(clients.seeds, 3)),
         Target("client-log", "clients of a cluster, into its log", clients.log, clients.log_seeds),
         Target("entries", "payloads of a log's entries", clients.entry, clients.entry_seeds),
