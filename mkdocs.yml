@@ -89,6 +89,10 @@ nav:
           - Java and Kotlin: clients/java/README.md
           - C#: clients/csharp/README.md
       - Frameworks:
+          - docs/frameworks/celery.md
+          - docs/frameworks/django.md
+          - docs/frameworks/fastapi.md
+          - docs/frameworks/tooz.md
           - gocron: clients/go/gocronlock/README.md
   - Deploy:
       - docs/deploy.md

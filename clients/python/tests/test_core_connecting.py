@@ -585,3 +585,18 @@ def test_deadlines_never_lie_in_the_past_after_time_was_given() -> None:
         rig.output()
         due = rig.core.next_deadline_ns()
         assert due is None or due > rig.now
+
+
+@pytest.mark.parametrize("fails_offline", [False, True])
+def test_a_wait_can_end_with_a_long_outage(fails_offline: bool) -> None:
+    """The outage counts from its beginning, however long the call has waited before."""
+    rig = Rig(fails_offline=fails_offline, reply_timeout_ms=20_000).ready(keepalive_s=60)
+    call = rig.acquire()
+    rig.output()
+    rig.at(30)
+    rig.lose()
+    rig.at(19)
+    assert not call.waiter.done
+    rig.at(30)
+    assert [error.kind for error in call.waiter.outcomes] == ["connection"] * fails_offline
+    assert rig.core.is_undoing == fails_offline

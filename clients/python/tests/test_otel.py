@@ -111,3 +111,18 @@ def test_a_lost_ticket_is_an_error_of_the_second_span(server: ServerThread) -> N
     found = spans()
     assert found["ticketing acquire"].status.status_code is StatusCode.UNSET
     assert found["ticketing hold"].status.status_code is StatusCode.ERROR
+
+
+def test_limits_are_passed_on(server: ServerThread) -> None:
+    async def main() -> None:
+        async with ticketing.connect(server.url) as client, otel.acquire(client, "a", limit=2):
+            with ticketing.sync.connect(server.url) as other:
+                with otel.acquire_sync(other, "a", shared=True):
+                    assert [holder.limit for holder in other.inspect("a").holders] == [2, None]
+                with (
+                    pytest.raises(ticketing.InvalidArgumentError, match="exclusive"),
+                    otel.acquire_sync(other, "b", "c", limit=2),
+                ):
+                    pass
+
+    asyncio.run(main())

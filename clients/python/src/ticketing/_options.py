@@ -51,6 +51,8 @@ class Options(NamedTuple):
     seed: bytes | None = None
     label: str | bytes | None = None
     lazy: bool = False
+    fails_offline: bool = False
+    """See `CoreSettings`. Only the tooz driver sets it."""
 
     def __repr__(self) -> str:
         return "<Options>"  # error reports show variables, so no secret
@@ -119,6 +121,7 @@ class Options(NamedTuple):
             reply_timeout_ms=-(-reply_ns // 1_000_000),
             release_on_close=self.release_on_close,
             observed=self.on_event is not None,
+            fails_offline=self.fails_offline,
         )
 
     def _secret(self) -> bytes:

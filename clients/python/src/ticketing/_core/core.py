@@ -20,7 +20,7 @@ from ticketing._core.handshake import said
 from ticketing._core.link import Link, LinkDown, LinkReady, LinkRefused, LinkState, News
 from ticketing._core.opening import Opening
 from ticketing._core.outbox import Outbox
-from ticketing._core.records import ACQUIRES, SINCE_VERSION_5, HeldTicket, Request
+from ticketing._core.records import SINCE_VERSION_5, HeldTicket, Request
 from ticketing._core.replies import ReplyReading
 from ticketing._core.requests import RequestTable
 from ticketing._core.settings import CoreSettings
@@ -215,9 +215,7 @@ class ClientCore:
             self.effects.append(Notify(Disconnected(address, reason)))
         self._requests.forget_given_up()
         self._ending.finish_close_if_answered(now_ns)
-        waiting = [r for r in self._requests.unanswered.values() if r.op in ACQUIRES]
-        waiting += [t.acquire for t in self._tickets.held.values() if t.acquire is not None]
-        for request in waiting:
+        for request in self._ending.waiting_acquires():
             if not request.settled:
                 self._ending.end_wait_if_over(request, now_ns)
 
@@ -242,8 +240,12 @@ class ClientCore:
                 self._ending.end(f"the client could not be opened: {error}", now_ns)
             return
         level = "debug" if self._ending.round_failure else "warning"
+        if self._ending.round_failure is None:
+            self._ending.offline_ns = now_ns
         self._ending.round_failure = error
         self.effects.append(Log(level, str(error)))
+        if self.settings.fails_offline and not refused:
+            self._ending.fail_offline_waits(error, now_ns)
         if refused:
             is_undoing = self._ending.refused(error, now_ns)
             retry_ns = now_ns + c.CLIENT_AUTH_RETRY_MS * NS_PER_MS

@@ -61,6 +61,8 @@ class Ending:
 
         It is cleared when the client connects.
         """
+        self.offline_ns = 0
+        """When the first of the rounds that have failed in a row ended."""
         self.due_ns: int | None = None
         """The time at which `close` stops waiting for replies."""
         self.is_closing = False
@@ -177,6 +179,18 @@ class Ending:
         return True
 
     # Errors that affect all calls
+
+    def waiting_acquires(self) -> list[Request]:
+        """Return the acquire requests whose callers have no ticket yet."""
+        waiting = [r for r in self._requests.unanswered.values() if r.op in ACQUIRES]
+        return waiting + [t.acquire for t in self._tickets.held.values() if t.acquire is not None]
+
+    def fail_offline_waits(self, error: TicketingError, now_ns: int) -> None:
+        """Fail the acquire calls that have been without a server for the reply timeout."""
+        since_ns = now_ns - self._settings.reply_timeout_ms * NS_PER_MS
+        for request in self.waiting_acquires():
+            if max(request.called_ns, self.offline_ns) <= since_ns:
+                self._give_up(request, error, now_ns)
 
     def settle_all(self, error: TicketingError, now_ns: int) -> None:
         """Fail all unanswered requests with this error. They are not resent."""

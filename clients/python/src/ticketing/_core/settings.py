@@ -28,6 +28,8 @@ class CoreSettings(NamedTuple):
     """Whether to emit events. They are needed only if an event hook is installed."""
     old_label: bytes = b""
     """The label for a version 4 hello, unless it is `label` with its special bytes replaced."""
+    fails_offline: bool = False
+    """Whether a waiting acquire fails once no server has been reachable for `reply_timeout_ms`."""
 
     def __repr__(self) -> str:
         return f"<CoreSettings of {self.label!r}>"  # error reports show variables, so no secret

@@ -1,0 +1,164 @@
+"""Tests the tooz driver with tooz's own lock tests, and in the ways that those leave out."""
+
+import inspect
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+import ticketing.sync
+import tooz
+from pair import PATIENCE_S, check_pair
+from python_apps import snippet, write_modules
+from ticketing_server.driver.environment import clean_environment
+from ticketing_server.testing import ServerThread, free_ports, make_certificates
+from tooz import coordination
+from tooz.tests import test_coordination as upstream
+
+Start = Callable[..., Any]
+WORKER = """
+    import tooz
+    from page import report
+
+    while True:
+        try:
+            report()
+        except tooz.ToozError:
+            pass
+"""
+
+
+@pytest.fixture
+def server() -> Iterator[ServerThread]:
+    with ServerThread() as running:
+        yield running
+
+
+@pytest.fixture
+def start() -> Iterator[Start]:
+    with ExitStack() as stack:
+
+        def started(url: str, **options: Any) -> Any:
+            coordinator = coordination.get_coordinator(url, b"member", **options)
+            coordinator.start(start_heart=True)
+            stack.callback(coordinator.stop)
+            return coordinator
+
+        yield started
+
+
+def wait_until(is_true: Callable[[], object]) -> None:
+    give_up = time.monotonic() + PATIENCE_S
+    while not is_true():
+        assert time.monotonic() < give_up
+        time.sleep(0.01)
+
+
+def test_all_lock_tests_of_tooz_pass(server: ServerThread, tmp_path: Path) -> None:
+    """There are 27 with `lock` in their names, and one more that uses a lock."""
+    names = [
+        f"{upstream.__name__}.TestAPI.{name}"
+        for name, test in vars(upstream.TestAPI).items()
+        if name.startswith("test_") and "get_lock" in inspect.getsource(test)
+    ]
+    done = subprocess.run(
+        [sys.executable, "-m", "unittest", *names],
+        cwd=tmp_path,
+        env={**clean_environment(), "TOOZ_TEST_URL": server.url},
+        capture_output=True,
+        text=True,
+        timeout=2 * PATIENCE_S,
+    )
+    assert "\nRan 28 tests in " in done.stderr, done.stderr
+    # With skips, the line would be "OK (skipped=N)".
+    assert "OK" in done.stderr.splitlines(), done.stderr
+
+
+def test_two_instances(tmp_path: Path) -> None:
+    write_modules(tmp_path, page=snippet("tooz"), worker=WORKER)
+    check_pair([sys.executable, "worker.py"], tmp_path, cwd=tmp_path)
+
+
+def test_every_form_of_url(start: Start, tmp_path: Path) -> None:
+    made, secret = make_certificates(tmp_path), "a-secret-that-is-long-enough"
+    settings = {"tls_cert": str(made.server_cert), "tls_key": str(made.server_key)}
+    with ServerThread(secret, listen=f"127.0.0.1:0,unix:{tmp_path}/s", **settings) as server:
+        hosts = f"127.0.0.1:{free_ports(1)[0]},localhost:{server.address[1]}"
+        secure = start(f"ticketings://{hosts}?ca_file={made.ca}&lock_timeout=1m", secret=secret)
+        local = start(f"ticketing+unix://{tmp_path}/s?secret={secret}")
+        with secure.get_lock("名前"):
+            assert not local.get_lock("名前".encode()).acquire(blocking=0.01)
+        with pytest.raises(tooz.ToozError, match="auth_failed"):
+            start(f"ticketing+unix://{tmp_path}/s")
+
+
+@pytest.mark.parametrize("query", ["lock_timout=5", "lock_timeout=soon", "ca_file=ca.pem"])
+def test_a_wrong_option(start: Start, server: ServerThread, query: str) -> None:
+    with pytest.raises(tooz.ToozError, match=r"lock_tim|tls is set"):
+        start(f"{server.url}?{query}")
+
+
+def test_an_unreachable_server_is_an_error_and_no_conflict(start: Start) -> None:
+    with ServerThread(listen=f"127.0.0.1:{free_ports(1)[0]}") as server:
+        url = server.url
+        lock = start(url, timeout=0.3).get_lock(b"k")
+    for blocking in (False, 0.05, True):
+        with pytest.raises(coordination.ToozConnectionError):
+            lock.acquire(blocking)
+    with pytest.raises(coordination.ToozConnectionError):
+        start(url)
+
+
+def test_paused_grants_are_an_error_and_no_conflict(start: Start) -> None:
+    with ServerThread(restart_grace="1h") as server:
+        lock = start(server.url).get_lock(b"k")
+        with pytest.raises(coordination.ToozConnectionError, match="paused"):
+            lock.acquire(blocking=False)
+
+
+def test_the_token_the_loss_and_long_names(start: Start, server: ServerThread) -> None:
+    coordinator = start(server.url, key_prefix="app/")
+    with ticketing.sync.connect(server.url) as client, coordinator.get_lock(b"k") as lock:
+        (holder,) = client.inspect("app/k").holders
+        assert (holder.token, holder.name, lock.is_still_owner()) == (lock.token, "member", True)
+    assert (lock.token, lock.is_still_owner(), lock.break_()) == (None, False, False)
+    name = b"n" * 200
+    readers = [coordinator.get_lock(name) for _ in range(20)]
+    assert all(reader.acquire(shared=True) for reader in readers)
+    assert coordinator.get_lock(name + b"2").acquire(blocking=False)
+    assert not coordinator.get_lock(name + b"2").acquire(blocking=False)
+    assert coordinator.get_lock(name).break_()
+    wait_until(lambda: not any(reader.is_still_owner() for reader in readers))
+    assert not any(reader.release() for reader in readers)
+
+
+def test_a_reader_enters_again_ahead_of_a_waiting_writer(
+    start: Start, server: ServerThread
+) -> None:
+    coordinator = start(server.url)
+    reader, writer = coordinator.get_lock(b"k"), coordinator.get_lock(b"k")
+    with ThreadPoolExecutor(1) as thread:
+        with reader(shared=True):
+            writing = thread.submit(writer.acquire, PATIENCE_S)
+            wait_until(lambda: server.counters().waiters_attached)
+            assert reader.acquire(blocking=False, shared=True)
+            assert (reader.release(), reader.is_still_owner()) == (True, True)
+        assert writing.result()
+    assert writer.release()
+
+
+def test_a_thread_whose_lock_was_lost_leaves_the_next_holder_alone(
+    start: Start, server: ServerThread
+) -> None:
+    lock = start(server.url).get_lock(b"k")
+    assert (lock.acquire(), lock.break_()) == (True, True)
+    other = threading.Thread(target=lock.acquire)
+    other.start()
+    other.join()
+    assert (lock.release(), server.counters().tickets) == (False, 1)
