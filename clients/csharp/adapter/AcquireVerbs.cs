@@ -7,7 +7,7 @@ using System.Threading.Tasks;
 
 namespace Ticketing.Adapter
 {
-    // The harness commands (verbs) that acquire keys.
+    // The harness commands (verbs) that acquire and inspect keys.
     internal sealed partial class Verbs
     {
         private static AcquireOptions Options(Fields fields, TimeSpan? wait) => new AcquireOptions
@@ -15,16 +15,11 @@ namespace Ticketing.Adapter
             Lease = fields.Duration("lease"),
             WaitTimeout = wait,
             AutoExtend = fields.ContainsKey("auto_extend") ? fields.Flag("auto_extend") : (bool?)null,
+            Limit = fields.Int("limit"),
+            Shared = fields.Flag("shared"),
         };
 
-        private static LockKey Key(Fields fields, byte[] key)
-        {
-            if (!fields.Flag("text"))
-                return key;
-            // Map invalid UTF-8 to unpaired surrogates, so that an invalid key remains invalid after
-            // conversion to a string.
-            return Encoding.UTF8.GetString(key).Replace('\uFFFD', '\uD800');
-        }
+        private static LockKey Key(Fields fields, byte[] key) => fields.Flag("text") ? Fields.Decode(key) : (LockKey)key;
 
         private static LockKey[] Keys(Fields fields) => fields.List("keys").Select(key => Key(fields, key)).ToArray();
 
@@ -53,6 +48,18 @@ namespace Ticketing.Adapter
 
         private async Task<Answer> AdoptAsync(Fields fields, CancellationToken cancellationToken) =>
             Keep(fields, await Client(fields).AdoptAsync(fields.Word("reference"), Options(fields, null), cancellationToken));
+
+        private async Task<Answer> InspectAsync(Fields fields, CancellationToken cancellationToken)
+        {
+            var found = await Client(fields).InspectAsync(Key(fields, fields.Bytes("key")), cancellationToken);
+            string Numbers<T>(Func<Holder, T> of) => string.Join(",", found.Holders.Select(of));
+            byte[][] Texts(Func<Holder, string> of) => found.Holders.Select(one => Encoding.UTF8.GetBytes(of(one))).ToArray();
+            return Answer.Ok.With("holders", found.HolderCount).With("waiters", found.WaiterCount)
+                .With("paused_ms", (long)found.PausedFor.TotalMilliseconds).With("tokens", Numbers(one => one.Token))
+                .With("limits", Numbers(one => one.Limit ?? ConstantsGen.HolderLimitShared))
+                .With("remaining_ms", Numbers(one => (long)one.Remaining.TotalMilliseconds))
+                .With("labels", Texts(one => one.Label)).With("names", Texts(one => one.Name));
+        }
 
         private async Task<Answer> ScopeAsync(Fields fields, CancellationToken cancellationToken)
         {

@@ -20,6 +20,8 @@ namespace Ticketing.Adapter
                 new Layout("hello", OpHello, "version:1 client_id:8 connection:4 client_nonce:16 mac:32 label:0"),
                 new Layout("acquire", OpAcquire, "request_id:8 wait_ms:4 lease_ms:4 key:0"),
                 new Layout("acquire_set", OpAcquireSet, "request_id:8 wait_ms:4 lease_ms:4 keys:0"),
+                new Layout("acquire_limited", OpAcquireLimited, "request_id:8 wait_ms:4 lease_ms:4 limit:2 key:0"),
+                new Layout("inspect", OpInspect, "request_id:8 key:0"),
                 new Layout("release", OpRelease, "request_id:8 token:8 key:0"),
                 new Layout("extend", OpExtend, "request_id:8 token:8 lease_ms:4 key:0"),
                 new Layout("cancel", OpCancel, "request_id:8 acquire_id:8 key:0"),
@@ -36,6 +38,7 @@ namespace Ticketing.Adapter
                 new Layout("extended", ReplyExtended, "request_id:8 lease_ms:4"),
                 new Layout("cancelled", ReplyCancelled, "request_id:8"),
                 new Layout("dropped", ReplyDropped, "token:8 reason:1"),
+                new Layout("holders", ReplyHolders, "request_id:8 holders:4 waiters:4 paused_ms:4 oldest:0"),
                 new Layout("leader", ReplyLeader, "leader:0"),
                 new Layout("error", ReplyError, "request_id:8 code:1 text:0"),
                 new Layout("ping", ReplyPing, "echo:8"),
@@ -134,9 +137,15 @@ namespace Ticketing.Adapter
             if (direction == "client" && values.TryGetValue("lease_ms", out var lease) &&
                 ((ulong)lease < LeaseMsMin || (ulong)lease > LeaseMsMax))
                 throw new MalformedException($"a lease of {lease} ms");
-            if (name == "hello" && !Checks.IsLabelText((byte[])values["label"]))
+            if (name == "acquire_limited" && Number("limit") < HolderLimitMin)
+                throw new MalformedException($"a limit of {Number("limit")}");
+            if (name == "hello" && Number("version") >= Checks.SharingVersion)
+                Checks.Label((byte[])values["label"]);
+            else if (name == "hello" && ((byte[])values["label"]).Any(value => value < 0x21 || value > 0x7E))
                 throw new MalformedException("the label is not printable ASCII without spaces");
-            if (name == "welcome")
+            else if (name == "holders")
+                Reply.ParseHolders((byte[])values["oldest"]);
+            else if (name == "welcome")
                 Checks.Welcome(Number("role"), Number("keepalive_s"));
             else if (name == "dropped")
                 Checks.DropReason(Number("reason"));

@@ -31,7 +31,25 @@ namespace Ticketing.Adapter
 
         internal byte[] Bytes(string name) => (byte[])this[name];
 
-        internal string? Text(string name) => TryGetValue(name, out var value) ? Encoding.UTF8.GetString((byte[])value) : null;
+        internal string? Text(string name) => TryGetValue(name, out var value) ? Decode((byte[])value) : null;
+
+        /// <summary>Maps invalid UTF-8 to unpaired surrogates, so that invalid text remains invalid as a
+        /// string.</summary>
+        internal static string Decode(byte[] bytes)
+        {
+            var text = Encoding.UTF8.GetString(bytes);
+            return Encoding.UTF8.GetBytes(text).SequenceEqual(bytes) ? text : text.Replace('\uFFFD', '\uD800');
+        }
+
+        /// <summary>Reads a whole number, clamped to the range of an int.</summary>
+        internal int? Int(string name)
+        {
+            if (!TryGetValue(name, out var value))
+                return null;
+            if (value is string)
+                throw new TicketingException(ErrorKind.InvalidArgument, $"{name} can't be written as an int");
+            return (int)Math.Clamp(Convert.ToDecimal(value, CultureInfo.InvariantCulture), int.MinValue, int.MaxValue);
+        }
 
         /// <summary>Returns a field as a list of byte arrays, even if it holds a single item.</summary>
         internal byte[][] List(string name) =>

@@ -20,7 +20,7 @@ namespace Ticketing.Adapter
         private const string Features = "async,codec_both,detach,cancel,cancel_after,scope,scope_cancel,background,renewal," +
                                         "events,forget,slow_hook,tls,mtls,unix,ipv6,fractional,odd_text,contend";
 
-        private const string Acquiring = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text";
+        private const string Acquiring = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text limit shared";
 
         /// <summary>Maps each harness command to its handler and command-specific fields.</summary>
         internal static readonly Dictionary<string, (string Takes, Verb Run)> All =
@@ -28,7 +28,8 @@ namespace Ticketing.Adapter
             {
                 ["hello"] = ("", (verbs, fields, _) => Task.FromResult(Hello())),
                 ["encode"] = ("dir frame version client_id connection client_nonce mac label request_id wait_ms lease_ms key " +
-                              "keys token acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text",
+                              "keys token acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text " +
+                              "limit holders waiters paused_ms oldest",
                               (verbs, fields, _) => Task.FromResult(Encode(fields))),
                 ["decode"] = ("dir frame wire", (verbs, fields, _) => Task.FromResult(Decode(fields))),
                 ["mac"] = ("secret greeting version client_id connection client_nonce label",
@@ -42,6 +43,7 @@ namespace Ticketing.Adapter
                 ["acquire"] = (Acquiring, (verbs, fields, token) => verbs.AcquireAsync(fields, token)),
                 ["scope"] = (Acquiring + " hold_ms raise", (verbs, fields, token) => verbs.ScopeAsync(fields, token)),
                 ["contend"] = (Acquiring + " times file", (verbs, fields, token) => verbs.ContendAsync(fields, token)),
+                ["inspect"] = ("key text", (verbs, fields, token) => verbs.InspectAsync(fields, token)),
                 ["adopt"] = ("reference lease_ms lease_ns auto_extend",
                              (verbs, fields, token) => verbs.AdoptAsync(fields, token)),
                 ["release"] = ("ticket", async (verbs, fields, token) =>

@@ -73,7 +73,8 @@ namespace Ticketing
         {
             if (options != null && (options.WaitForever || options.WaitTimeout != null))
                 throw Failure.Invalid("the call has its own timeout: remove WaitTimeout and WaitForever");
-            var timed = new AcquireOptions { Lease = options?.Lease, AutoExtend = options?.AutoExtend, WaitTimeout = timeout };
+            var timed = options?.Copy() ?? new AcquireOptions();
+            timed.WaitTimeout = timeout;
             try
             {
                 return await acquire(timed).ConfigureAwait(false);

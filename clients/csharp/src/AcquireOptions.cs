@@ -23,5 +23,19 @@ namespace Ticketing
         /// <summary>Whether the client renews the lease while you hold the ticket.</summary>
         /// <remarks>By default, renewal is enabled unless you specify a lease duration.</remarks>
         public bool? AutoExtend { get; set; }
+
+        /// <summary>How many holders the key may have, including this one: 1 to 65,534. Default: 1.</summary>
+        /// <remarks>If holders disagree, the smallest limit applies. Sets and <see cref="ClientOptions.Defaults"/>
+        /// can't have a limit.</remarks>
+        public int? Limit { get; set; }
+
+        /// <summary>Whether to acquire the key as a reader, which tolerates any number of other holders. A plain
+        /// acquire is the writer.</summary>
+        /// <remarks>Can't be combined with <see cref="Limit"/>, a set or <see cref="ClientOptions.Defaults"/>.</remarks>
+        public bool Shared { get; set; }
+
+        internal bool HasSharing => Limit != null || Shared;
+
+        internal AcquireOptions Copy() => (AcquireOptions)MemberwiseClone();
     }
 }

@@ -17,7 +17,8 @@ namespace Ticketing
         /// cref="Secret"/>, but not both.</summary>
         public byte[]? SecretBytes { get; set; }
 
-        /// <summary>The name that identifies this client in the server logs.</summary>
+        /// <summary>The name that identifies this client in the server logs and in <see
+        /// cref="Holder.Name"/>.</summary>
         /// <remarks>Defaults to the <c>TICKETING_NAME</c> environment variable, or <c>host:pid</c> if that is
         /// unset.</remarks>
         public string? Name { get; set; }
@@ -40,8 +41,8 @@ namespace Ticketing
         /// endpoint is tried once.</summary>
         public TimeSpan ConnectFor { get; set; }
 
-        /// <summary>The reply timeout for try-acquire, extend, release, adopt and ping calls. Default: 10
-        /// seconds.</summary>
+        /// <summary>The reply timeout for try-acquire, extend, release, adopt, inspect and ping calls.
+        /// Default: 10 seconds.</summary>
         public TimeSpan ReplyTimeout { get; set; } = TimeSpan.FromMilliseconds(ConstantsGen.ClientReplyTimeoutMs);
 
         /// <summary>Whether closing the client releases its tickets and cancels its pending acquires.
@@ -68,8 +69,8 @@ namespace Ticketing
         /// <summary>The 16-byte seed for nonces, for deterministic tests. Default: random.</summary>
         public byte[]? Seed { get; set; }
 
-        /// <summary>The client's label, for deterministic tests. It must be 1 to 64 printable ASCII
-        /// characters, without spaces. Default: <c>name;csharp/version</c>.</summary>
+        /// <summary>The client's label, for deterministic tests. It must be 1 to 64 bytes of UTF-8,
+        /// without control characters. Default: <c>name;csharp/version</c>.</summary>
         public string? Label { get; set; }
     }
 

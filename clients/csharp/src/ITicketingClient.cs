@@ -55,6 +55,14 @@ namespace Ticketing
         Task<Ticket> AdoptAsync(string reference, AcquireOptions? options = null,
                                 CancellationToken cancellationToken = default);
 
+        /// <summary>Returns who holds a key, and how many wait for it.</summary>
+        /// <remarks>The answer is only a hint, because the key can change hands at any time.</remarks>
+        /// <exception cref="TicketingException"><see cref="ErrorKind.Connection"/> if the server does not
+        /// respond in time, <see cref="ErrorKind.Auth"/> if the secret may not use the key, or <see
+        /// cref="ErrorKind.InvalidArgument"/> if the key is invalid or the server is too old.</exception>
+        Task<Inspection> InspectAsync(LockKey key, CancellationToken cancellationToken = default) =>
+            throw new NotSupportedException($"{GetType()} does not implement {nameof(InspectAsync)}");
+
         /// <summary>Checks that the server responds.</summary>
         /// <exception cref="TicketingException"><see cref="ErrorKind.Connection"/> if the server does not
         /// respond in time.</exception>

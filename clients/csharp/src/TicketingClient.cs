@@ -63,43 +63,43 @@ namespace Ticketing
         }
 
         /// <inheritdoc/>
-        public Task<Ticket> AcquireAsync(LockKey key, AcquireOptions? options = null,
-                                         CancellationToken cancellationToken = default) =>
-            AcquireSetAsync(new[] { key }, options, cancellationToken);
+        public async Task<Ticket> AcquireAsync(LockKey key, AcquireOptions? options = null,
+                                               CancellationToken cancellationToken = default) =>
+            await AcquireAsync(new[] { key }, Arguments.Terms(options), cancellationToken).ConfigureAwait(false);
 
         /// <inheritdoc/>
         public Task<Ticket?> TryAcquireAsync(LockKey key, AcquireOptions? options = null,
                                              CancellationToken cancellationToken = default) =>
-            TryAcquireSetAsync(new[] { key }, options, cancellationToken);
+            TryAsync(new[] { key }, isSet: false, options, cancellationToken);
 
         /// <inheritdoc/>
         public async Task<Ticket> AcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options = null,
                                                   CancellationToken cancellationToken = default) =>
-            await AcquireAsync(keys, Arguments.Terms(options), cancellationToken).ConfigureAwait(false);
+            await AcquireAsync(keys, Arguments.Terms(Arguments.Unshared("a set", options)), cancellationToken)
+                .ConfigureAwait(false);
 
         /// <inheritdoc/>
-        public async Task<Ticket?> TryAcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options = null,
-                                                      CancellationToken cancellationToken = default)
-        {
-            var terms = Arguments.TermsWithoutWait("a try", options, ConstantsGen.WaitMsTry);
-            try
-            {
-                return await AcquireAsync(keys, terms, cancellationToken).ConfigureAwait(false);
-            }
-            catch (TicketingException held) when (held.Kind == ErrorKind.Held)
-            {
-                return null;
-            }
-        }
+        public Task<Ticket?> TryAcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options = null,
+                                                CancellationToken cancellationToken = default) =>
+            TryAsync(keys, isSet: true, options, cancellationToken);
 
         /// <inheritdoc/>
         public Task<Ticket> AdoptAsync(string reference, AcquireOptions? options = null,
                                        CancellationToken cancellationToken = default) =>
             TicketAsync((core, call, nowNs) =>
             {
-                var terms = Arguments.TermsWithoutWait(nameof(AdoptAsync), options, null);
+                var terms = Arguments.TermsWithoutWait(nameof(AdoptAsync), Arguments.Unshared(nameof(AdoptAsync), options), null);
                 return core.Adopt(reference, terms, call, nowNs);
             }, cancellationToken);
+
+        /// <inheritdoc/>
+        public async Task<Inspection> InspectAsync(LockKey key, CancellationToken cancellationToken = default)
+        {
+            Request? request = null;
+            await driver.CallAsync((core, call, nowNs) => request = core.Inspect(key, call, nowNs), cancellationToken)
+                .ConfigureAwait(false);
+            return request!.Inspection!;
+        }
 
         /// <inheritdoc/>
         public Task PingAsync(CancellationToken cancellationToken = default) =>
@@ -128,6 +128,21 @@ namespace Ticketing
             var endsNs = Clock.NowNs() + ConstantsGen.ClientCloseTimeoutMs * Time.NsPerMs;
             driver.CloseAsync().GetAwaiter().GetResult();
             Task.WaitAll(driver.Leftovers(), Clock.MsUntil(endsNs));
+        }
+
+        private async Task<Ticket?> TryAsync(IEnumerable<LockKey> keys, bool isSet, AcquireOptions? options,
+                                             CancellationToken cancellationToken)
+        {
+            var terms = Arguments.TermsWithoutWait("a try", isSet ? Arguments.Unshared("a set", options) : options,
+                                                   ConstantsGen.WaitMsTry);
+            try
+            {
+                return await AcquireAsync(keys, terms, cancellationToken).ConfigureAwait(false);
+            }
+            catch (TicketingException held) when (held.Kind == ErrorKind.Held)
+            {
+                return null;
+            }
         }
 
         private Task<Ticket> AcquireAsync(IEnumerable<LockKey> keys, Terms terms, CancellationToken cancellationToken)

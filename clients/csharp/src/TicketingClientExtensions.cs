@@ -22,16 +22,22 @@ namespace Ticketing
         public static Task WithTicketAsync(this ITicketingClient client, LockKey key,
                                            Func<Ticket, CancellationToken, Task> body, AcquireOptions? options = null,
                                            CancellationToken cancellationToken = default) =>
-            client.WithTicketSetAsync(new[] { key }, body, options, cancellationToken);
+            client.WithTicketAsync(key, WithValue(body), options, cancellationToken);
 
         /// <summary>Runs a callback while holding a key, then releases the key and returns the callback's
         /// result.</summary>
         /// <exception cref="TicketingException">The same errors as the non-generic overload.</exception>
-        public static Task<T> WithTicketAsync<T>(this ITicketingClient client, LockKey key,
-                                                 Func<Ticket, CancellationToken, Task<T>> body,
-                                                 AcquireOptions? options = null,
-                                                 CancellationToken cancellationToken = default) =>
-            client.WithTicketSetAsync(new[] { key }, body, options, cancellationToken);
+        public static async Task<T> WithTicketAsync<T>(this ITicketingClient client, LockKey key,
+                                                       Func<Ticket, CancellationToken, Task<T>> body,
+                                                       AcquireOptions? options = null,
+                                                       CancellationToken cancellationToken = default)
+        {
+            // Programs that mock the client may have stubbed only the set call, but a set can't be shared.
+            var acquiring = options?.HasSharing == true ? client.AcquireAsync(key, options, cancellationToken)
+                                                        : client.AcquireSetAsync(new[] { key }, options, cancellationToken);
+            var ticket = await acquiring.ConfigureAwait(false);
+            return await ticket.HoldAsync(body, cancellationToken).ConfigureAwait(false);
+        }
 
         /// <summary>Atomically acquires up to 16 keys, runs a callback, and then releases the keys.</summary>
         /// <param name="client">The client.</param>
@@ -44,11 +50,7 @@ namespace Ticketing
         public static Task WithTicketSetAsync(this ITicketingClient client, IEnumerable<LockKey> keys,
                                               Func<Ticket, CancellationToken, Task> body, AcquireOptions? options = null,
                                               CancellationToken cancellationToken = default) =>
-            client.WithTicketSetAsync(keys, async (ticket, token) =>
-            {
-                await body(ticket, token).ConfigureAwait(false);
-                return true; // The value is ignored.
-            }, options, cancellationToken);
+            client.WithTicketSetAsync(keys, WithValue(body), options, cancellationToken);
 
         /// <summary>Atomically acquires up to 16 keys, runs a callback, and then releases the keys. Returns
         /// the callback's result.</summary>
@@ -95,5 +97,12 @@ namespace Ticketing
                                                        AcquireOptions? options = null,
                                                        CancellationToken cancellationToken = default) =>
             client.TryAcquireSetAsync(keys.Select(key => new LockKey(key)), options, cancellationToken);
+
+        private static Func<Ticket, CancellationToken, Task<bool>> WithValue(Func<Ticket, CancellationToken, Task> body) =>
+            async (ticket, token) =>
+            {
+                await body(ticket, token).ConfigureAwait(false);
+                return true; // The value is ignored.
+            };
     }
 }

@@ -13,10 +13,10 @@ namespace Ticketing
         /// timeout.</summary>
         Held,
 
-        /// <summary>The client's secret does not match the server's.</summary>
+        /// <summary>The client's secret does not match the server's, or may not use the key.</summary>
         Auth,
 
-        /// <summary>The client or the server rejected an argument.</summary>
+        /// <summary>The client or the server rejected an argument, or the server is too old for the call.</summary>
         InvalidArgument,
 
         /// <summary>The server has reached a limit. Try again later.</summary>

@@ -24,7 +24,7 @@ namespace Ticketing.Tests
         [InlineData("server")]
         public void Frames(string direction)
         {
-            foreach (var stanza in Stanzas($"v4-{direction}.vec"))
+            foreach (var stanza in Stanzas($"v5-{direction}.vec"))
             {
                 var fields = Fields(stanza);
                 var (name, values) = Codec.Decode(direction, Unhex(stanza["wire"]));
@@ -41,7 +41,7 @@ namespace Ticketing.Tests
         [InlineData("server")]
         public void MalformedFrames(string direction)
         {
-            foreach (var stanza in Stanzas($"v4-{direction}-malformed.vec"))
+            foreach (var stanza in Stanzas($"v5-{direction}-malformed.vec"))
                 Assert.Throws<MalformedException>(() => Codec.Decode(direction, Unhex(stanza["wire"])));
         }
 
@@ -50,7 +50,7 @@ namespace Ticketing.Tests
         [Fact]
         public void RequestFrames()
         {
-            foreach (var stanza in Stanzas("v4-client.vec").Where(stanza => stanza["frame"] != "hello"))
+            foreach (var stanza in Stanzas("v5-client.vec").Where(stanza => stanza["frame"] != "hello"))
             {
                 var fields = Fields(stanza);
                 ulong Long(string name) => (ulong)fields[name];
@@ -61,6 +61,9 @@ namespace Ticketing.Tests
                 {
                     "acquire" => Wire.Frames.Acquire(Long("request_id"), Int("wait_ms"), Int("lease_ms"), Key()),
                     "acquire_set" => Wire.Frames.AcquireSet(Long("request_id"), Int("wait_ms"), Int("lease_ms"), Keys()),
+                    "acquire_limited" => Wire.Frames.AcquireLimited(Long("request_id"), Int("wait_ms"), Int("lease_ms"),
+                                                                    (ushort)Long("limit"), Key()),
+                    "inspect" => Wire.Frames.Inspect(Long("request_id"), Key()),
                     "release" => Wire.Frames.Release(Long("request_id"), Long("token"), Key()),
                     "extend" => Wire.Frames.Extend(Long("request_id"), Long("token"), Int("lease_ms"), Key()),
                     "cancel" => Wire.Frames.Cancel(Long("request_id"), Long("acquire_id"), Key()),
@@ -75,7 +78,7 @@ namespace Ticketing.Tests
         [Fact]
         public void TheReaderAtEverySplit()
         {
-            var frames = Stanzas("v4-server.vec").Select(stanza => Unhex(stanza["wire"])).ToArray();
+            var frames = Stanzas("v5-server.vec").Select(stanza => Unhex(stanza["wire"])).ToArray();
             var all = frames.SelectMany(frame => frame).ToArray();
             var expected = frames.Select(frame => Reply.Parse(frame).Id).ToArray();
             foreach (var size in new[] { 1, 2, 7, 100, all.Length })

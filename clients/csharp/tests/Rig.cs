@@ -27,7 +27,7 @@ namespace Ticketing.Tests
                 Endpoints = new[] { new Endpoint(host, 1) },
                 ClientId = 1,
                 Seed = new byte[16],
-                Label = Encoding.ASCII.GetBytes("test"),
+                Label = Label.Explicit("test é"),
                 Secret = Secret,
                 IsObserved = true,
             };
@@ -39,6 +39,7 @@ namespace Ticketing.Tests
         internal ClientCore Core { get; }
         internal Call Opened { get; } = new Call();
         internal long NowNs { get; private set; } = 1_000_000 * Ms;
+        internal Dictionary<string, object> Hello { get; private set; } = new Dictionary<string, object>();
         internal List<Effect> Effects { get; } = new List<Effect>();
 
         /// <summary>Performs and records the actions that the core has requested.</summary>
@@ -75,17 +76,17 @@ namespace Ticketing.Tests
         }
 
         /// <summary>Makes the latest connection attempt reach a server.</summary>
-        internal void Connect(byte role = 0, string leader = "")
+        internal void Connect(byte role = 0, string leader = "", byte version = 5)
         {
             Run();
             var serial = Effects.OfType<ConnectTo>().Last().Serial;
-            var greeting = Bytes.Join(ConstantsGen.GreetingMagic, new byte[] { 4, 4, 0, 255 }, new byte[16]);
+            var greeting = Bytes.Join(ConstantsGen.GreetingMagic, new byte[] { 4, version, 0, 255 }, new byte[16]);
             Core.Link.Connected(serial, NowNs);
             Core.Receive(serial, greeting, NowNs);
-            var hello = Sent().Single().Values;
+            Hello = Sent().Single().Values;
             var welcome = new Reply { Code = role, KeepaliveS = 3600, Fingerprint = new byte[32] };
             welcome.Tail = Encoding.ASCII.GetBytes(leader);
-            var proof = Proof.Of(Secret, greeting, (byte[])hello["client_nonce"], welcome);
+            var proof = Proof.Of(Secret, greeting, (byte[])Hello["client_nonce"], welcome);
             Reply("welcome", ("role", (int)role), ("keepalive_s", 3600), ("fingerprint", new byte[32]), ("proof", proof),
                   ("leader", welcome.Tail));
         }
@@ -125,18 +126,26 @@ namespace Ticketing.Tests
         /// <c>acquire 1</c>.</summary>
         internal string SentText() => string.Join(", ", Sent().Select(frame => $"{frame.Name} {frame.Values["request_id"]}"));
 
-        internal (Call Call, Request Request) Acquire(string key, uint? leaseMs = null, uint? waitMs = null)
+        internal (Call Call, Request Request) Acquire(string key, uint? leaseMs = null, uint? waitMs = null, ushort? limit = null)
         {
             var call = new Call();
-            var request = Core.Acquire(new LockKey[] { key }, new Terms(leaseMs, waitMs, null), call, NowNs);
+            var request = Core.Acquire(new LockKey[] { key }, new Terms(leaseMs, waitMs, null, limit), call, NowNs);
+            Run();
+            return (call, request);
+        }
+
+        internal (Call Call, Request Request) Inspect(string key)
+        {
+            var call = new Call();
+            var request = Core.Inspect(key, call, NowNs);
             Run();
             return (call, request);
         }
 
         /// <summary>Acquires a key and simulates an immediate grant.</summary>
-        internal HeldTicket Held(string key, int token, uint? leaseMs = null)
+        internal HeldTicket Held(string key, int token, uint? leaseMs = null, ushort? limit = null)
         {
-            var (call, request) = Acquire(key, leaseMs);
+            var (call, request) = Acquire(key, leaseMs, limit: limit);
             Sent();
             Reply("granted", ("request_id", request.Id), ("token", token), ("waited_ms", 0));
             return Result(call)!;

@@ -13,6 +13,8 @@ module Ticketing
         'hello' => [OP_HELLO, { version: 'C', client_id: 'Q>', connection: 'N', client_nonce: 'a16', mac: 'a32' }, :label],
         'acquire' => [OP_ACQUIRE, { request_id: 'Q>', wait_ms: 'N', lease_ms: 'N' }, :key],
         'acquire_set' => [OP_ACQUIRE_SET, { request_id: 'Q>', wait_ms: 'N', lease_ms: 'N' }, :keys],
+        'acquire_limited' => [OP_ACQUIRE_LIMITED, { request_id: 'Q>', wait_ms: 'N', lease_ms: 'N', limit: 'n' }, :key],
+        'inspect' => [OP_INSPECT, { request_id: 'Q>' }, :key],
         'release' => [OP_RELEASE, { request_id: 'Q>', token: 'Q>' }, :key],
         'extend' => [OP_EXTEND, { request_id: 'Q>', token: 'Q>', lease_ms: 'N' }, :key],
         'cancel' => [OP_CANCEL, { request_id: 'Q>', acquire_id: 'Q>' }, :key],
@@ -28,6 +30,7 @@ module Ticketing
         'extended' => [REPLY_EXTENDED, { request_id: 'Q>', lease_ms: 'N' }, nil],
         'cancelled' => [REPLY_CANCELLED, { request_id: 'Q>' }, nil],
         'dropped' => [REPLY_DROPPED, { token: 'Q>', reason: 'C' }, nil],
+        'holders' => [REPLY_HOLDERS, { request_id: 'Q>', holders: 'N', waiters: 'N', paused_ms: 'N' }, :oldest],
         'leader' => [REPLY_LEADER, {}, :leader],
         'error' => [REPLY_ERROR, { request_id: 'Q>', code: 'C' }, :text],
         'ping' => [REPLY_PING, { echo: 'Q>' }, nil]
@@ -63,7 +66,8 @@ module Ticketing
       check_values(direction, name, values)
       rest = body.byteslice((fixed.values.sum { |format| SIZES[format] })..)
       values[tail] = tail == :keys ? parse_keys(rest) : rest if tail
-      refuse('the label has a space or a byte that is not printable') if tail == :label && rest.match?(/[^\x21-\x7e]/n)
+      check_label(rest, values[:version]) if tail == :label
+      Wire::Holders.parse(rest) if tail == :oldest
       [name, values]
     end
 
@@ -109,10 +113,16 @@ module Ticketing
       keys
     end
 
+    def check_label(label, version)
+      valid = version >= Wire::SHARING_VERSION ? Wire::Checks.label?(label) : !label.match?(/[^\x21-\x7e]/n)
+      refuse("the label is not valid in version #{version}") unless valid
+    end
+
     def check_values(direction, name, values)
       if direction == 'client'
         lease_ms = values[:lease_ms]
         refuse("lease_ms is #{lease_ms}") if lease_ms && !lease_ms.between?(LEASE_MS_MIN, LEASE_MS_MAX)
+        refuse("limit is #{values[:limit]}") if values.fetch(:limit, HOLDER_LIMIT_MIN) < HOLDER_LIMIT_MIN
       elsif name == 'welcome' then Wire::Checks.welcome(values[:role], values[:keepalive_s])
       elsif name == 'dropped' then Wire::Checks.drop_reason(values[:reason])
       elsif name == 'error' then Wire::Checks.error_code(values[:code])

@@ -7,12 +7,13 @@ module Ticketing
     FEATURES = %i[sync codec_both detach cancel cancel_after scope background renewal events fork forget slow_hook tls mtls
                   unix ipv6 fractional nan odd_text contend].freeze
     LEASE = %i[lease_ms lease_ns auto_extend].freeze
-    ACQUIRE = (%i[key keys wait_ms wait_ns try text] + LEASE).freeze
+    ACQUIRE = (%i[key keys wait_ms wait_ns try text limit shared] + LEASE).freeze
     # The fields that each harness command accepts in addition to the common ones.
     TAKES = {
       hello: [],
       encode: %i[dir frame version client_id connection client_nonce mac label request_id wait_ms lease_ms key keys token
-                 acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text],
+                 acquire_id echo role keepalive_s fingerprint proof leader waited_ms reason code text limit holders
+                 waiters paused_ms oldest],
       decode: %i[dir frame wire],
       mac: %i[secret greeting version client_id connection client_nonce label],
       proof: %i[secret greeting client_nonce role keepalive_s fingerprint leader],
@@ -22,7 +23,7 @@ module Ticketing
       acquire: ACQUIRE, scope: ACQUIRE + %i[hold_ms raise], contend: ACQUIRE + %i[times file],
       release: %i[ticket], extend_ticket: %i[ticket lease_ms lease_ns], hand_over: %i[ticket],
       adopt: %i[reference] + LEASE, ping: [], close: [], wait_lost: %i[ticket timeout_ms], forget: %i[ticket keep],
-      ticket: %i[ticket], events: [], fork: %i[key ticket]
+      ticket: %i[ticket], events: [], fork: %i[key ticket], inspect: %i[key text]
     }.then { |takes| takes.merge(extend: takes.delete(:extend_ticket)) }.freeze
 
     # An error response that comes from the adapter rather than the client.
@@ -108,6 +109,18 @@ module Ticketing
     def ping(fields)
       client(fields).ping
       {}
+    end
+
+    # Without fields, this is `Object#inspect`.
+    def inspect(fields = nil)
+      return super() unless fields
+
+      found = client(fields).inspect(keys_of(fields).first)
+      holders = found.holders
+      { holders: found.holder_count, waiters: found.waiter_count, paused_ms: (found.paused_for * 1000).round,
+        tokens: holders.map(&:token), limits: holders.map { |holder| holder.limit || Constants::HOLDER_LIMIT_SHARED },
+        remaining_ms: holders.map { |holder| (holder.remaining * 1000).round },
+        labels: holders.map(&:label), names: holders.map(&:name) }
     end
 
     def events(fields)
@@ -244,13 +257,16 @@ module Ticketing
         remaining_ms: (ticket.remaining * 1000).floor, lost: ticket.lost? ? 1 : 0 }
     end
 
+    def keys_of(fields)
+      keys = [*fields.fetch(:keys) { fields[:key] }]
+      fields[:text] == 1 ? keys.map { |key| key.dup.force_encoding(Encoding::UTF_8) } : keys
+    end
+
     def acquire_ticket(fields, &block)
-      name = fields.key?(:keys) ? :keys : :key
-      keys = [*fields[name]]
-      keys = keys.map { |key| key.dup.force_encoding(Encoding::UTF_8) } if fields[:text] == 1
-      how = lease_options(fields)
-      how[:wait_timeout] = duration(fields, :wait).first
-      if name == :keys
+      keys = keys_of(fields)
+      how = lease_options(fields).merge(wait_timeout: duration(fields, :wait).first, limit: fields[:limit],
+                                        shared: fields[:shared] == 1)
+      if fields.key?(:keys)
         how[:wait_timeout] = 0 if fields[:try] == 1 # A try takes a single string key.
         return client(fields).acquire_set(keys, **how, &block)
       end

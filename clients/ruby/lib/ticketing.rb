@@ -4,12 +4,14 @@ require 'English'
 require_relative 'ticketing/version'
 require_relative 'ticketing/errors'
 require_relative 'ticketing/events'
+require_relative 'ticketing/inspection'
 require_relative 'ticketing/clock'
 require_relative 'ticketing/wire/constants_gen'
 require_relative 'ticketing/wire/frames'
 require_relative 'ticketing/wire/replies'
 require_relative 'ticketing/wire/handshake'
 require_relative 'ticketing/core/arguments'
+require_relative 'ticketing/core/label'
 require_relative 'ticketing/core/urls'
 require_relative 'ticketing/core/deadlines'
 require_relative 'ticketing/core/effects'
@@ -39,8 +41,8 @@ require_relative 'ticketing/ticket'
 require_relative 'ticketing/client'
 require_relative 'ticketing/internals'
 
-# The Ruby client for Ticketing, a distributed lock server. A key has at most one holder at a time,
-# waiters are served in order of arrival, and every grant comes with a fencing token.
+# The Ruby client for Ticketing, a distributed lock server. Unless you share it, a key has one holder
+# at a time. Waiters are served in order of arrival, and every grant comes with a fencing token.
 #
 #   Ticketing.connect do |client|
 #     client.acquire('orders/42') do |ticket|
@@ -57,8 +59,8 @@ module Ticketing
   # @param options [Hash] all durations are in seconds
   # @option options [String] :secret the shared secret. Defaults to `TICKETING_SECRET`, then to the
   #   first secret in the file `TICKETING_SECRET_FILE`, then to an empty secret
-  # @option options [String] :name identifies this client in the server's logs. Defaults to
-  #   `TICKETING_NAME`, or `host:pid` if that is not set
+  # @option options [String] :name identifies this client in the server's logs and in {Holder#name}.
+  #   Defaults to `TICKETING_NAME`, or `host:pid` if that is not set
   # @option options [String] :key_prefix prepended to every key sent to the server; tickets report
   #   keys without it
   # @option options [Numeric] :lease the default lease. You can also set defaults for
@@ -72,8 +74,8 @@ module Ticketing
   #   once
   # @option options [Boolean] :lazy whether to return at once and connect on the first call, so that
   #   a program can start before the server; off by default
-  # @option options [Numeric] :reply_timeout how long a try-acquire, extend, release or ping call
-  #   waits for a reply; 10 by default
+  # @option options [Numeric] :reply_timeout how long a try-acquire, extend, release, inspect or
+  #   ping call waits for a reply; 10 by default
   # @option options [Boolean] :release_on_close whether {Client#close} releases tickets and cancels
   #   pending acquires; on by default
   # @option options [#call] :on_event called with each {Event} on a dedicated thread

@@ -34,7 +34,7 @@ module Ticketing
     # fields.
     def test_frames
       %w[client server].each do |direction|
-        stanzas("v4-#{direction}.vec").each do |stanza|
+        stanzas("v5-#{direction}.vec").each do |stanza|
           frame = unhex(stanza['wire'])
           assert_equal [stanza['frame'], fields(stanza)], Codec.decode(direction, frame), stanza['id']
           next if stanza['flags'].to_s.include?('tolerated')
@@ -47,7 +47,7 @@ module Ticketing
     # REQ-FRAME-OP REQ-FRAME-LENGTH: malformed frames are rejected.
     def test_malformed_frames
       %w[client server].each do |direction|
-        stanzas("v4-#{direction}-malformed.vec").each do |stanza|
+        stanzas("v5-#{direction}-malformed.vec").each do |stanza|
           assert_raises(Wire::Malformed, stanza['id']) { Codec.decode(direction, unhex(stanza['wire'])) }
         end
       end
@@ -56,8 +56,8 @@ module Ticketing
     # The client's own frame encoders produce the same bytes as the golden vectors.
     def test_request_frames
       names = { 'acquire' => :acquire, 'acquire_set' => :acquire_set, 'release' => :release, 'extend' => :extend_lease,
-                'cancel' => :cancel, 'ping' => :ping }
-      stanzas('v4-client.vec').each do |stanza|
+                'cancel' => :cancel, 'ping' => :ping, 'acquire_limited' => :acquire_limited, 'inspect' => :inspect_key }
+      stanzas('v5-client.vec').each do |stanza|
         next if stanza['frame'] == 'hello' # Its MAC covers a greeting that the stanza lacks.
 
         made = Wire::Frames.public_send(names.fetch(stanza['frame']), *fields(stanza).values)
@@ -68,7 +68,7 @@ module Ticketing
     # REQ-FRAME-SPLIT REQ-FRAME-BATCH: the reader gives the same result whether frames arrive in one
     # batch or byte by byte.
     def test_reader_at_every_split
-      batch = stanzas('v4-server.vec').map { |stanza| unhex(stanza['wire']) }
+      batch = stanzas('v5-server.vec').map { |stanza| unhex(stanza['wire']) }
       whole = read([batch.join])
       assert_equal batch.map { |frame| frame.getbyte(0) }, whole.map(&:op)
       assert_equal whole, read(batch.join.each_char)

@@ -1,76 +1,11 @@
 # frozen_string_literal: true
 
-require_relative 'helper'
+require_relative 'rig'
 
 module Ticketing
   # Tests the core with a scripted server and a manually advanced clock.
   class CoreTest < Minitest::Test
-    MS = 1_000_000
-    SECRET = 's3cret'
-
-    def setup
-      @now = 1_000 * MS
-      @core = Core.new(Options.new('ticketing://one:1', secret: SECRET, client_id: 1, seed: 'x' * 16,
-                                                        label: 'test').settings)
-      @core.open(nil, @now)
-      @effects = []
-      connect
-    end
-
-    # Completes the latest connection attempt and returns the frames that the client sends after the
-    # handshake.
-    def connect(role: 0, leader: '')
-      drain
-      serial = @core.link.serial
-      greeting = ['TICKET', 4, 4, 0, 255, 'n' * 16].pack('a6CCCCa16')
-      @core.link.connected(serial, @now)
-      @core.receive(serial, greeting, @now)
-      _, hello = Codec.decode('client', @core.take_output(@now))
-      welcome = Wire::Reply.new(nil, nil, nil, nil, role, leader, 5, "\0" * 32)
-      proof = Wire::Handshake.proof(SECRET, greeting, hello[:client_nonce], welcome)
-      reply(:welcome, role:, keepalive_s: 5, fingerprint: "\0" * 32, proof:, leader:)
-    end
-
-    def reply(name, **values)
-      @core.receive(@core.link.serial, Codec.encode('server', name.to_s, values), @now)
-    end
-
-    # Records and returns the effects emitted since the last call.
-    def drain
-      taken = @core.effects
-      (@effects ||= []).concat(taken)
-      taken
-    end
-
-    # Drains the core's output and returns each frame as [name, fields].
-    def sent
-      output = @core.take_output(@now)
-      frames = []
-      until output.empty?
-        size = 3 + output.unpack1('xn')
-        frames << Codec.decode('client', output.byteslice(0, size))
-        output = output.byteslice(size..)
-      end
-      frames
-    end
-
-    def acquire(key = 'k', lease: nil, wait_timeout: nil)
-      call = Call.new
-      request = @core.acquire([key.b], [key], Options.acquire(lease, wait_timeout, nil), call, @now)
-      [call, request]
-    end
-
-    def outcome(call)
-      settled = drain.grep(Effects::Settled).find { |effect| effect.call.equal?(call) }
-      settled && (settled.error || settled.value)
-    end
-
-    def held(**options)
-      call, request = acquire(**options)
-      sent
-      reply(:granted, request_id: request.id, token: 7, waited_ms: 0)
-      outcome(call)
-    end
+    include Rig
 
     # REQ-DEFAULT-LEASE REQ-TICKET-EXPIRY: by default, a ticket has a 30 s lease, which the client
     # renews after 10 s.

@@ -57,11 +57,48 @@ module Ticketing
       assert @client.try_acquire("#{name}/b") { true }
     end
 
+    def test_the_smallest_limit_applies
+      tickets = [@client.acquire(name, limit: 5), @client.try_acquire(name, limit: 3)]
+      @client.acquire(name, shared: true) do
+        assert_equal [5, 3, nil], @client.inspect(name).holders.map(&:limit)
+        assert_nil @client.try_acquire(name, limit: 9)
+      end
+      [nil, 1, 2].each { |limit| assert_nil @client.try_acquire(name, limit:) }
+      adopted = @client.adopt(tickets.first.hand_over)
+      assert_equal [5, 3], @client.inspect(name).holders.map(&:limit)
+      [adopted, tickets.last].each(&:release)
+      assert_equal([1], @client.acquire(name, limit: 1) { @client.inspect(name).holders.map(&:limit) })
+    end
+
+    def test_inspect_lists_the_oldest_holders
+      assert_equal Inspection.new(holders: [], holder_count: 0, waiter_count: 0, paused_for: 0.0), @client.inspect(name)
+      readers = Array.new(17) { @client.acquire(name, shared: true, lease: 600) }
+      found = @client.inspect(name)
+      assert_equal [17, readers.first(16).map(&:token)], [found.holder_count, found.holders.map(&:token)]
+      holder = found.holders.first
+      assert_predicate holder, :shared?
+      assert_includes 1..600, holder.remaining
+      assert_equal "#{holder.name};ruby/#{VERSION}", holder.label
+      assert_match(/\A#<Ticketing::/, @client.inspect)
+    end
+
+    def test_invalid_limits
+      wrong = [0, -1, 1.5, 65_535, '3', false].map { |limit| { limit: } } + [{ limit: 1, shared: true }, { shared: 'no' }]
+      wrong.product(%i[acquire try_acquire]) do |options, call|
+        assert_raises(InvalidArgumentError) { @client.public_send(call, name, **options) }
+      end
+      [{ limit: 1 }, { shared: true }].each do |options|
+        assert_raises(InvalidArgumentError) { @client.acquire_set([name], **options) }
+      end
+      [nil, ''].each { |key| assert_raises(InvalidArgumentError) { @client.inspect(key) } }
+    end
+
     def test_a_closed_client
       ticket = @client.acquire(name)
       assert_nil @client.close
       assert_equal :closed, ticket.lost_reason
       assert_raises(ClosedError) { @client.ping }
+      assert_raises(ClosedError) { @client.inspect(name) }
       assert_raises(ClosedError) { @client.adopt('1:k') }
     end
 
@@ -82,6 +119,18 @@ module Ticketing
     def lose(ticket)
       take_away(ticket, wait: true)
     end
+
+    def test_inspect_shows_names_and_waiters
+      connect(name: '請求; 1', key_prefix: "#{name}/") do |other|
+        ticket = other.acquire('k', shared: true)
+        writer = Thread.new { @client.acquire("#{name}/k", &:token) }
+        TestServer.eventually('the writer waits') { other.inspect('k').waiter_count == 1 }
+        assert_equal ['請求; 1'], other.inspect('k').holders.map(&:name)
+        assert_nil other.try_acquire('k', shared: true)
+        ticket.release
+        assert_operator writer.value, :>, ticket.token
+      end
+    end
   end
 
   # Checks that the test doubles behave like the real client.
@@ -97,7 +146,7 @@ module Ticketing
     end
 
     def test_the_fakes_have_the_methods_of_the_real_ones
-      assert_empty Client.public_instance_methods(false) - Testing::FakeClient.public_instance_methods(false) - [:inspect]
+      assert_empty Client.public_instance_methods(false) - Testing::FakeClient.public_instance_methods(false)
       assert_empty Ticket.public_instance_methods(false) - Testing::FakeTicket.public_instance_methods(false) - [:inspect]
     end
 

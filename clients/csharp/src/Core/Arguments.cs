@@ -24,7 +24,7 @@ namespace Ticketing.Core
             return different;
         }
 
-        private static void CheckKey(LockKey key, LockKey prefix)
+        internal static void CheckKey(LockKey key, LockKey prefix)
         {
             if (key.IsBroken)
                 throw Failure.Invalid("the key is not valid Unicode");
@@ -84,41 +84,33 @@ namespace Ticketing.Core
                 lease = WholeMs("Lease", options.Lease.Value, canBeZero: false);
             if (options.WaitTimeout != null)
                 wait = TimeoutMs("WaitTimeout", options.WaitTimeout.Value);
-            return new Terms(lease, options.WaitForever ? WaitMsForever : wait, options.AutoExtend);
+            return new Terms(lease, options.WaitForever ? WaitMsForever : wait, options.AutoExtend, Limit(options));
         }
+
+        /// <summary>Returns the limit to send, or null for an exclusive ticket.</summary>
+        private static ushort? Limit(AcquireOptions options)
+        {
+            if (options.Shared && options.Limit != null)
+                throw Failure.Invalid("set either Limit or Shared, not both");
+            if (options.Shared)
+                return HolderLimitShared;
+            if (options.Limit < 1 || options.Limit > HolderLimitMax)
+                throw Failure.Invalid($"Limit must be 1 to {HolderLimitMax} (got {options.Limit})");
+            return options.Limit >= HolderLimitMin ? (ushort?)options.Limit : null;
+        }
+
+        /// <summary>Returns the options, after checking that they have no limit and don't ask for a reader.</summary>
+        internal static AcquireOptions? Unshared(string what, AcquireOptions? options) => options?.HasSharing == true
+            ? throw Failure.Invalid($"{what} can't have Limit or Shared: they apply only to acquiring a single key")
+            : options;
 
         /// <summary>Validates and converts the options for a call that does not wait for a key.</summary>
         internal static Terms TermsWithoutWait(string call, AcquireOptions? options, uint? waitMs)
         {
             if (options != null && (options.WaitForever || options.WaitTimeout != null))
                 throw Failure.Invalid($"{call} does not wait for a key: remove WaitTimeout and WaitForever");
-            return new Terms(Terms(options).LeaseMs, waitMs, options?.AutoExtend);
-        }
-
-        /// <summary>Builds the client's label from its name (sanitised and truncated to fit), the language
-        /// and the version.</summary>
-        internal static byte[] MakeLabel(string name, string version)
-        {
-            var tail = $";csharp/{version}";
-            var clean = new StringBuilder();
-            for (var at = 0; at < name.Length; at++)
-            {
-                if (!char.IsLowSurrogate(name[at])) // A surrogate pair counts as one character.
-                    clean.Append(name[at] < 0x21 || name[at] > 0x7E ? '_' : name[at]);
-            }
-            clean.Length = Math.Min(clean.Length, LabelBytesMax - tail.Length);
-            return Encoding.ASCII.GetBytes(clean + tail);
-        }
-
-        internal static byte[] Label(string label)
-        {
-            var bytes = Encoding.UTF8.GetBytes(label);
-            if (bytes.Length < LabelBytesMin || bytes.Length > LabelBytesMax || !Checks.IsLabelText(bytes))
-            {
-                throw Failure.Invalid($"Label needs {LabelBytesMin} to {LabelBytesMax} characters of printable ASCII " +
-                                      $"without spaces (got \"{Checks.Sanitised(label)}\")");
-            }
-            return bytes;
+            var terms = Terms(options);
+            return new Terms(terms.LeaseMs, waitMs, terms.AutoExtend, terms.Limit);
         }
 
         /// <summary>Validates a secret. Error messages never reveal any part of it.</summary>

@@ -18,7 +18,13 @@ namespace Ticketing.Core
             terms.Over(Settings.Defaults).ApplyTo(request);
             CheckOpen();
             request.Id = Requests.TakeId();
-            if (request.Keys.Count == 1)
+            if (request.Limit > 1)
+            {
+                request.Op = OpAcquireLimited;
+                request.Frame = Frames.AcquireLimited(request.Id, request.WaitMs, request.LeaseMs, request.Limit,
+                                                      request.Keys[0]);
+            }
+            else if (request.Keys.Count == 1)
             {
                 request.Frame = Frames.Acquire(request.Id, request.WaitMs, request.LeaseMs, request.Keys[0]);
             }
@@ -28,7 +34,8 @@ namespace Ticketing.Core
                 request.Frame = Frames.AcquireSet(request.Id, request.WaitMs, request.LeaseMs, request.Keys);
             }
             SetWaitBounds(request);
-            Requests.Issue(request, nowNs);
+            if (!RefuseIfTooOld(request, nowNs))
+                Requests.Issue(request, nowNs);
             return request;
         }
 
@@ -64,6 +71,34 @@ namespace Ticketing.Core
             SetReplyBound(request);
             Requests.Issue(request, nowNs);
             return request;
+        }
+
+        /// <summary>Asks who holds a key.</summary>
+        internal Request Inspect(LockKey key, Call call, long nowNs)
+        {
+            Arguments.CheckKey(key, Settings.KeyPrefix);
+            CheckOpen();
+            var request = new Request(OpInspect, call, nowNs) { Id = Requests.TakeId() };
+            request.Keys = new[] { key.WithPrefix(Settings.KeyPrefix) };
+            request.Frame = Frames.Inspect(request.Id, request.Keys[0]);
+            SetReplyBound(request);
+            if (!RefuseIfTooOld(request, nowNs))
+                Requests.Issue(request, nowNs);
+            return request;
+        }
+
+        /// <summary>Fails a request that the connected server would not understand. Returns whether it
+        /// did.</summary>
+        private bool RefuseIfTooOld(Request request, long nowNs)
+        {
+            if ((request.Op != OpAcquireLimited && request.Op != OpInspect) || !Link.IsReady ||
+                Link.Version >= Checks.SharingVersion)
+                return false;
+            var what = request.Op == OpInspect ? "InspectAsync" : request.Limit == HolderLimitShared ? "Shared" : "Limit";
+            var text = $"the server at {Link.Endpoint} is too old: it speaks protocol version {Link.Version}, and " +
+                       $"{what} needs version {Checks.SharingVersion}";
+            GiveUp(request, new Failure(ErrorKind.InvalidArgument, text), nowNs);
+            return true;
         }
 
         /// <summary>Checks that the server responds.</summary>

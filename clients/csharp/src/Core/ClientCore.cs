@@ -185,6 +185,8 @@ namespace Ticketing.Core
             Settle(opening, null, null);
             opening = null;
             Requests.QueueAgain(nowNs);
+            foreach (var request in Requests.InOrder())
+                RefuseIfTooOld(request, nowNs); // The outbox skips a request that has failed.
             Tickets.AfterReconnect(nowNs);
         }
 

@@ -12,7 +12,7 @@ namespace Ticketing.Core
     {
         // Cancellation and timeouts.
 
-        /// <summary>Handles the cancellation of an acquire, extend, adopt or ping call.</summary>
+        /// <summary>Handles the cancellation of an acquire, extend, adopt, inspect or ping call.</summary>
         /// <remarks>No waiter or ticket is left on the server, regardless of how far the request has
         /// progressed.</remarks>
         internal void Abandon(Request request, long nowNs)
@@ -71,7 +71,7 @@ namespace Ticketing.Core
             if (nowNs >= request.WarnNs)
             {
                 var waited = Time.Show(nowNs - request.CalledNs);
-                var isOwn = request.Keys.Any(key => Tickets.HasHeldSince(key, request.CalledNs));
+                var isOwn = request.Keys.Any(key => Tickets.HasHeldSince(key, request.CalledNs, nowNs));
                 var hint = isOwn ? ", which this client holds itself (locks are not reentrant)" : "";
                 Warn($"still waiting for {Arguments.Quoted(request.ShownKeys)} after {waited}{hint}");
                 request.WarnNs = Deadlines.Never;

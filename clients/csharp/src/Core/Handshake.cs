@@ -34,13 +34,14 @@ namespace Ticketing.Core
             if (!read.SpeaksOurVersion)
             {
                 var text = $"no common version: the server speaks {read.MinVersion} to {read.MaxVersion}, this client " +
-                           $"{ProtocolVersion}";
+                           $"{ProtocolVersionMin} to {ProtocolVersion}";
                 return Drop(new Failure(ErrorKind.Protocol, text), nowNs);
             }
             hellos++;
             var settings = core.Settings;
             nonce = Hello.ClientNonce(settings.Seed, hellos);
-            var hello = new Hello(ProtocolVersion, settings.ClientId, hellos, nonce, settings.Label);
+            Version = read.CommonVersion;
+            var hello = new Hello(Version, settings.ClientId, hellos, nonce, settings.Label.For(Version));
             Outbox.Add(hello.Frame(settings.Secret, greeting));
             state = LinkState.HelloSent;
             core.Deadlines.Set(Alarm, nowNs + ClientHandshakeTimeoutMs * Time.NsPerMs);

@@ -122,6 +122,9 @@ namespace Ticketing.Core
         internal Endpoint Endpoint => rounds.Current.Endpoint;
         internal long SentNs { get; set; }
 
+        /// <summary>The protocol version of the latest hello.</summary>
+        internal byte Version { get; private set; } = ProtocolVersion;
+
         /// <summary>Whether the server has answered a request on this connection. If it has, and the
         /// connection is later lost, the client reconnects after only a short delay.</summary>
         internal bool HasAnswered { get; set; }

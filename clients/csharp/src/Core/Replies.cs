@@ -20,6 +20,7 @@ namespace Ticketing.Core
             [ErrorBadFrame] = ErrorKind.Protocol,
             [ErrorLeaseTooLong] = ErrorKind.InvalidArgument,
             [ErrorForbidden] = ErrorKind.Auth,
+            [ErrorUpgradePending] = ErrorKind.InvalidArgument,
         };
 
         /// <summary>Handles one reply. Returns true if the client must reconnect.</summary>
@@ -57,6 +58,11 @@ namespace Ticketing.Core
                     return false;
                 case ReplyPing:
                     Requests.Settle(Requests.Answered(reply.Id, request => request.Op == OpPing));
+                    return false;
+                case ReplyHolders:
+                    var inspect = Requests.Answered(reply.Id, request => request.Op == OpInspect);
+                    inspect.Inspection = reply.Inspection;
+                    Requests.Settle(inspect);
                     return false;
                 case ReplyError:
                     return ReadError(reply, nowNs);

@@ -63,6 +63,7 @@ namespace Ticketing.Core
         internal uint WaitMs { get; set; }
         internal uint LeaseMs { get; set; }
         internal bool AutoExtend { get; set; }
+        internal ushort Limit { get; set; }
         internal HeldTicket? Ticket { get; set; }
 
         /// <summary>For an adopt request, the ticket's token.</summary>
@@ -71,7 +72,10 @@ namespace Ticketing.Core
         /// <summary>For a cancel request, the id of the acquire request to cancel.</summary>
         internal ulong AcquireId { get; set; }
 
-        internal bool IsAcquire => Op == OpAcquire || Op == OpAcquireSet;
+        /// <summary>For an inspect request, the server's answer.</summary>
+        internal Inspection? Inspection { get; set; }
+
+        internal bool IsAcquire => Op == OpAcquire || Op == OpAcquireSet || Op == OpAcquireLimited;
 
         /// <summary>True for release and cancel requests, which are resent until answered, even if no caller
         /// is waiting for them.</summary>

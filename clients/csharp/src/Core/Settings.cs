@@ -10,7 +10,7 @@ namespace Ticketing.Core
         internal IReadOnlyList<Endpoint> Endpoints { get; set; } = Array.Empty<Endpoint>();
         internal ulong ClientId { get; set; }
         internal byte[] Seed { get; set; } = Array.Empty<byte>();
-        internal byte[] Label { get; set; } = Array.Empty<byte>();
+        internal Label Label { get; set; } = null!;
         internal byte[] Secret { get; set; } = Array.Empty<byte>();
 
         /// <summary>The required cluster fingerprint, or null to accept any cluster.</summary>
@@ -29,19 +29,23 @@ namespace Ticketing.Core
     /// <summary>The options for an acquire call. Unspecified options are null.</summary>
     internal readonly struct Terms
     {
-        internal Terms(uint? leaseMs, uint? waitMs, bool? autoExtend)
+        internal Terms(uint? leaseMs, uint? waitMs, bool? autoExtend, ushort? limit = null)
         {
             LeaseMs = leaseMs;
             WaitMs = waitMs;
             AutoExtend = autoExtend;
+            Limit = limit;
         }
 
         internal uint? LeaseMs { get; }
         internal uint? WaitMs { get; }
         internal bool? AutoExtend { get; }
 
+        /// <summary>The limit as it is sent, or null for an exclusive ticket.</summary>
+        internal ushort? Limit { get; }
+
         internal Terms Over(Terms defaults) =>
-            new Terms(LeaseMs ?? defaults.LeaseMs, WaitMs ?? defaults.WaitMs, AutoExtend ?? defaults.AutoExtend);
+            new Terms(LeaseMs ?? defaults.LeaseMs, WaitMs ?? defaults.WaitMs, AutoExtend ?? defaults.AutoExtend, Limit);
 
         /// <summary>Sets the request's lease and wait timeout. If the caller specifies no lease, the client
         /// uses the default lease and renews it automatically. An explicit lease is renewed only if the
@@ -51,6 +55,7 @@ namespace Ticketing.Core
             request.LeaseMs = LeaseMs ?? ClientLeaseMsDefault;
             request.AutoExtend = AutoExtend ?? LeaseMs == null;
             request.WaitMs = WaitMs ?? WaitMsForever;
+            request.Limit = Limit ?? 1;
         }
     }
 

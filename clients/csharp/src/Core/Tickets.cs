@@ -16,16 +16,29 @@ namespace Ticketing.Core
         /// confirm.</summary>
         private readonly Dictionary<ulong, HeldTicket> held = new Dictionary<ulong, HeldTicket>();
 
-        private readonly Dictionary<LockKey, ulong> tokens = new Dictionary<LockKey, ulong>();
         private readonly ExpiredTickets expired = new ExpiredTickets();
+
+        /// <summary>The tokens that held each key at <see cref="indexedNs"/>. Only the warning about a long wait
+        /// needs them, so they are collected on demand.</summary>
+        private ILookup<LockKey, ulong>? tokens;
+
+        private long indexedNs;
 
         internal Tickets(ClientCore core) => this.core = core;
 
         internal bool Has(ulong token) => held.ContainsKey(token);
 
         /// <summary>Returns whether one ticket has held the key since the given time or earlier.</summary>
-        internal bool HasHeldSince(LockKey key, long sinceNs) =>
-            tokens.TryGetValue(key, out var token) && held[token].GrantedNs <= sinceNs;
+        internal bool HasHeldSince(LockKey key, long sinceNs, long nowNs)
+        {
+            if (tokens == null || indexedNs <= sinceNs)
+            {
+                tokens = held.Values.SelectMany(ticket => ticket.Keys, (ticket, one) => (Key: one, ticket.Token))
+                    .ToLookup(pair => pair.Key, pair => pair.Token);
+                indexedNs = nowNs;
+            }
+            return tokens[key].Any(token => held.TryGetValue(token, out var ticket) && ticket.GrantedNs <= sinceNs);
+        }
 
         /// <summary>Returns the held tickets in ascending token order.</summary>
         internal List<HeldTicket> InOrder() => held.Values.OrderBy(ticket => ticket.Token).ToList();
@@ -67,14 +80,6 @@ namespace Ticketing.Core
             HandOut(ticket, request, nowNs);
         }
 
-        /// <summary>Registers a ticket as held.</summary>
-        internal void TakeIn(HeldTicket ticket)
-        {
-            held[ticket.Token] = ticket;
-            foreach (var key in ticket.Keys)
-                tokens[key] = ticket.Token;
-        }
-
         /// <summary>Updates a ticket's expiry time after an extend request. The lease is never
         /// shortened.</summary>
         internal void Prolong(HeldTicket ticket, long queuedNs, uint leaseMs)
@@ -96,7 +101,7 @@ namespace Ticketing.Core
                 GrantedNs = nowNs,
             };
             request.Ticket = ticket;
-            TakeIn(ticket);
+            held[token] = ticket;
             return ticket;
         }
 
@@ -236,11 +241,6 @@ namespace Ticketing.Core
         {
             ticket.State = state;
             held.Remove(ticket.Token);
-            foreach (var key in ticket.Keys)
-            {
-                if (tokens.TryGetValue(key, out var token) && token == ticket.Token)
-                    tokens.Remove(key);
-            }
             ticket.ExtendNs = Deadlines.Never;
             core.Deadlines.Clear(ticket);
             if (state == TicketState.Lost)

@@ -2,6 +2,7 @@ using System;
 using System.Collections.Generic;
 using System.IO;
 using System.Linq;
+using System.Text;
 using Ticketing.Core;
 using Ticketing.Driver;
 using Ticketing.Wire;
@@ -11,15 +12,14 @@ namespace Ticketing.Testing
 {
     /// <summary>An in-memory server with a single client. Use it to test code that depends on <see
     /// cref="ITicketingClient"/>.</summary>
-    /// <remarks>As with a real server, leases expire, and a request for a held key waits until the key is
-    /// free.</remarks>
+    /// <remarks>As with a real server, leases expire, limits apply, and requests wait for a key in order of
+    /// arrival.</remarks>
     public sealed class FakeServer
     {
         private readonly ClientDriver driver;
-        private readonly Dictionary<LockKey, ulong> tokens = new Dictionary<LockKey, ulong>();
 
-        /// <summary>The expiry time of each lease, by token.</summary>
-        private readonly Dictionary<ulong, long> endsNs = new Dictionary<ulong, long>();
+        /// <summary>The tickets, by token.</summary>
+        private readonly SortedDictionary<ulong, Grant> grants = new SortedDictionary<ulong, Grant>();
 
         /// <summary>A timer that fires when the next lease expires, so that the freed key can be granted to a
         /// waiter.</summary>
@@ -30,7 +30,8 @@ namespace Ticketing.Testing
         /// <summary>Creates a fake server with no tickets.</summary>
         public FakeServer()
         {
-            driver = new ClientDriver(new Settings(), new Transport(null), new Logger((level, text) => { }), null);
+            var settings = new Settings { Label = Label.FromName("fake", Configuration.Version) };
+            driver = new ClientDriver(settings, new Transport(null), new Logger((level, text) => { }), null);
             driver.Do((core, nowNs) => core.Link.PretendReady());
             driver.FakeServer = AnswerAll;
             Client = new TicketingClient(driver);
@@ -45,7 +46,7 @@ namespace Ticketing.Testing
         {
             driver.Do((core, nowNs) =>
             {
-                Free(ticket.Token);
+                grants.Remove(ticket.Token);
                 core.Answer(new Reply { Op = ReplyDropped, Token = ticket.Token, Code = DropOperator }, nowNs);
             });
             driver.Losses.WaitUntilTold();
@@ -54,15 +55,16 @@ namespace Ticketing.Testing
         /// <summary>Replies to every pending request that can be answered now.</summary>
         private void AnswerAll(ClientCore core, long nowNs)
         {
-            foreach (var token in endsNs.Where(one => one.Value <= nowNs).Select(one => one.Key).ToArray())
-                Free(token);
+            foreach (var token in grants.Where(one => one.Value.EndsNs <= nowNs).Select(one => one.Key).ToArray())
+                grants.Remove(token);
             for (var isBusy = true; isBusy;)
             {
                 core.WriteOutput(Stream.Null, nowNs);
                 isBusy = false;
+                var waiters = new List<Request>();
                 foreach (var request in core.Requests.InOrder().Where(request => request.Sendings > 0))
                 {
-                    var reply = Answer(request, nowNs);
+                    var reply = Answer(request, waiters, nowNs);
                     if (reply == null)
                         continue;
                     reply.Id = request.Id;
@@ -71,19 +73,23 @@ namespace Ticketing.Testing
                     break; // The reply may have changed the pending requests.
                 }
             }
-            core.Deadlines.Set(nextEnd, endsNs.Values.DefaultIfEmpty(Deadlines.Never).Min());
+            core.Deadlines.Set(nextEnd, grants.Values.Select(grant => grant.EndsNs).DefaultIfEmpty(Deadlines.Never).Min());
         }
 
-        /// <summary>Returns the reply to a request, or null if the request has to keep waiting.</summary>
-        private Reply? Answer(Request request, long nowNs)
+        /// <summary>Returns the reply to a request, or null if the request has to keep waiting. It then
+        /// joins the waiters, which are ahead of all later requests.</summary>
+        private Reply? Answer(Request request, List<Request> waiters, long nowNs)
         {
             switch (request.Op)
             {
                 case OpAcquire:
                 case OpAcquireSet:
-                    return Acquire(request, nowNs);
+                case OpAcquireLimited:
+                    return Acquire(request, waiters, nowNs);
+                case OpInspect:
+                    return Inspect(request.Keys[0], waiters, nowNs);
                 case OpRelease:
-                    return new Reply { Op = Free(request.Ticket!.Token) ? ReplyReleased : ReplyNotHeld };
+                    return new Reply { Op = grants.Remove(request.Ticket!.Token) ? ReplyReleased : ReplyNotHeld };
                 case OpExtend:
                     return Extend(request, nowNs);
                 case OpCancel:
@@ -93,19 +99,18 @@ namespace Ticketing.Testing
             }
         }
 
-        private Reply? Acquire(Request request, long nowNs)
+        private Reply? Acquire(Request request, List<Request> waiters, long nowNs)
         {
             if (request.IsSettled)
                 return null; // Its cancel is on the way.
-            if (request.Keys.Any(tokens.ContainsKey))
+            if (request.Keys.Any(key => waiters.Any(waiter => waiter.Keys.Contains(key)) || !HasRoom(key, request.Limit)))
             {
-                var isOver = request.WaitMs == WaitMsTry || nowNs >= request.BoundNs;
-                return isOver ? new Reply { Op = ReplyTimedOut } : null;
+                if (request.WaitMs == WaitMsTry || nowNs >= request.BoundNs)
+                    return new Reply { Op = ReplyTimedOut };
+                waiters.Add(request);
+                return null;
             }
-            lastToken++;
-            foreach (var key in request.Keys)
-                tokens[key] = lastToken;
-            endsNs[lastToken] = nowNs + request.LeaseMs * Time.NsPerMs;
+            grants[++lastToken] = new Grant(request.Keys, request.Limit) { EndsNs = nowNs + request.LeaseMs * Time.NsPerMs };
             var waitedMs = (uint)Math.Min(uint.MaxValue, (nowNs - request.QueuedNs) / Time.NsPerMs);
             return new Reply { Op = ReplyGranted, Token = lastToken, Ms = waitedMs };
         }
@@ -113,19 +118,40 @@ namespace Ticketing.Testing
         private Reply Extend(Request request, long nowNs)
         {
             var token = request.Ticket?.Token ?? request.Token;
-            if (!endsNs.TryGetValue(token, out var endNs))
+            if (!grants.TryGetValue(token, out var grant))
                 return new Reply { Op = ReplyNotHeld };
-            endsNs[token] = Math.Max(endNs, nowNs + request.LeaseMs * Time.NsPerMs);
+            grant.EndsNs = Math.Max(grant.EndsNs, nowNs + request.LeaseMs * Time.NsPerMs);
             return new Reply { Op = ReplyExtended, Ms = request.LeaseMs };
         }
 
-        /// <summary>Removes a ticket. Returns whether it existed.</summary>
-        private bool Free(ulong token)
+        private Reply Inspect(LockKey key, List<Request> waiters, long nowNs)
         {
-            var keys = tokens.Where(one => one.Value == token).Select(one => one.Key).ToArray();
-            foreach (var key in keys)
-                tokens.Remove(key);
-            return endsNs.Remove(token);
+            var label = Encoding.UTF8.GetString(driver.Settings.Label.For(ProtocolVersion));
+            var all = grants.Where(one => one.Value.Keys.Contains(key)).ToArray();
+            var oldest = all.Take(InspectHoldersMax).Select(one =>
+                new Holder(one.Key, one.Value.Limit, (uint)((one.Value.EndsNs - nowNs) / Time.NsPerMs), label));
+            var inspection = new Inspection(oldest.ToArray(), all.Length, waiters.Count(waiter => waiter.Keys.Contains(key)), 0);
+            return new Reply { Op = ReplyHolders, Inspection = inspection };
+        }
+
+        /// <summary>Returns whether one more holder would exceed neither its own limit nor any holder's.</summary>
+        private bool HasRoom(LockKey key, ushort limit)
+        {
+            var limits = grants.Values.Where(grant => grant.Keys.Contains(key)).Select(grant => grant.Limit).ToArray();
+            return limits.Append(limit).All(one => one == HolderLimitShared || limits.Length < one);
+        }
+
+        private sealed class Grant
+        {
+            internal Grant(IReadOnlyList<LockKey> keys, ushort limit)
+            {
+                Keys = keys;
+                Limit = limit;
+            }
+
+            internal IReadOnlyList<LockKey> Keys { get; }
+            internal ushort Limit { get; }
+            internal long EndsNs { get; set; }
         }
     }
 }

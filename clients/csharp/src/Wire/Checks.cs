@@ -1,20 +1,23 @@
 using System;
+using System.Linq;
 using System.Text;
 using static Ticketing.ConstantsGen;
 
 namespace Ticketing.Wire
 {
-    /// <summary>Rejects values that are invalid in version 4 of the protocol.</summary>
+    /// <summary>Rejects values that are invalid in the protocol.</summary>
     internal static class Checks
     {
-        internal static bool IsLabelText(ReadOnlySpan<byte> text)
+        /// <summary>The first protocol version with limits, inspection and labels in UTF-8.</summary>
+        internal const int SharingVersion = 5;
+
+        /// <summary>Decodes a label, which must be UTF-8 without control characters.</summary>
+        internal static string Label(ReadOnlySpan<byte> bytes)
         {
-            foreach (var value in text)
-            {
-                if (value < 0x21 || value > 0x7E)
-                    return false;
-            }
-            return true;
+            var text = Encoding.UTF8.GetString(bytes);
+            if (bytes.Length > LabelBytesMax || text.Any(char.IsControl) || !bytes.SequenceEqual(Encoding.UTF8.GetBytes(text)))
+                throw new MalformedException($"the label \"{Sanitised(bytes)}\" is not valid");
+            return text;
         }
 
         internal static void Welcome(int role, int keepaliveS)

@@ -18,6 +18,24 @@ namespace Ticketing.Wire
             return frame;
         }
 
+        /// <summary>Encodes an M frame, which acquires one key that others may hold too.</summary>
+        internal static byte[] AcquireLimited(ulong requestId, uint waitMs, uint leaseMs, ushort limit, LockKey key)
+        {
+            var frame = Begin(OpAcquireLimited, 18, key.Length, requestId);
+            PutTimes(frame, waitMs, leaseMs);
+            BinaryPrimitives.WriteUInt16BigEndian(frame.AsSpan(HeaderBytes + 16), limit);
+            key.Span.CopyTo(frame.AsSpan(HeaderBytes + 18));
+            return frame;
+        }
+
+        /// <summary>Encodes a Q frame, which asks who holds a key.</summary>
+        internal static byte[] Inspect(ulong requestId, LockKey key)
+        {
+            var frame = Begin(OpInspect, 8, key.Length, requestId);
+            key.Span.CopyTo(frame.AsSpan(HeaderBytes + 8));
+            return frame;
+        }
+
         /// <summary>Encodes an S frame, which acquires several keys. The keys must be sorted and
         /// distinct.</summary>
         internal static byte[] AcquireSet(ulong requestId, uint waitMs, uint leaseMs, IReadOnlyList<LockKey> keys)

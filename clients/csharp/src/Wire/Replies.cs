@@ -1,5 +1,6 @@
 using System;
 using System.Buffers.Binary;
+using System.Collections.Generic;
 using static Ticketing.ConstantsGen;
 
 namespace Ticketing.Wire
@@ -32,6 +33,8 @@ namespace Ticketing.Wire
 
         /// <summary>The leader's address or an error message, depending on the frame type.</summary>
         internal byte[] Tail { get; set; } = Nothing;
+
+        internal Inspection? Inspection { get; set; }
 
         /// <summary>Parses a frame whose length has already been validated.</summary>
         internal static Reply Parse(ReadOnlySpan<byte> frame)
@@ -78,6 +81,35 @@ namespace Ticketing.Wire
                 reply.Code = rest[0];
                 reply.Tail = rest.Slice(1).ToArray();
             }
+            else if (reply.Op == ReplyHolders)
+            {
+                reply.Inspection = new Inspection(ParseHolders(rest.Slice(12)), BinaryPrimitives.ReadUInt32BigEndian(rest),
+                                                  BinaryPrimitives.ReadUInt32BigEndian(rest.Slice(4)),
+                                                  BinaryPrimitives.ReadUInt32BigEndian(rest.Slice(8)));
+            }
+        }
+
+        /// <summary>Parses the entries at the end of a "holders" reply.</summary>
+        /// <exception cref="MalformedException">An entry is invalid, or there are too many.</exception>
+        internal static IReadOnlyList<Holder> ParseHolders(ReadOnlySpan<byte> rest)
+        {
+            const int fixedBytes = 15; // The token, the limit, the remaining time and the label's length.
+            var holders = new List<Holder>();
+            while (!rest.IsEmpty)
+            {
+                if (holders.Count == InspectHoldersMax)
+                    throw new MalformedException($"more than {InspectHoldersMax} holders are listed");
+                if (rest.Length < fixedBytes || rest.Length < fixedBytes + rest[fixedBytes - 1])
+                    throw new MalformedException("a holder is cut off");
+                var limit = BinaryPrimitives.ReadUInt16BigEndian(rest.Slice(8));
+                if (limit == 0)
+                    throw new MalformedException("a holder has a limit of 0");
+                var label = rest.Slice(fixedBytes, rest[fixedBytes - 1]);
+                holders.Add(new Holder(BinaryPrimitives.ReadUInt64BigEndian(rest), limit,
+                                       BinaryPrimitives.ReadUInt32BigEndian(rest.Slice(10)), Checks.Label(label)));
+                rest = rest.Slice(fixedBytes + label.Length);
+            }
+            return holders;
         }
     }
 

@@ -9,6 +9,9 @@ module Ticketing
   # no waiter or ticket behind. After a `fork`, the child's copy acts as a new client with its own
   # connection.
   class Client
+    NO_KEY = Object.new.freeze
+    private_constant :NO_KEY
+
     # @private
     def initialize(options)
       @options = options
@@ -41,35 +44,37 @@ module Ticketing
     #   timeout
     # @param auto_extend [Boolean, nil] whether to renew the lease; on by default, unless you set a
     #   lease
+    # @param limit [Integer, nil] how many holders the key may have, including this one: 1 (the
+    #   default) to 65,534. If holders disagree, the smallest limit applies
+    # @param shared [Boolean] whether to be a reader, which tolerates any number of other holders. A
+    #   plain acquire is the writer
     # @yieldparam ticket [Ticket]
     # @raise [TimeoutError] if the wait timed out; {HeldError} if the key is held and `wait_timeout`
     #   is 0
     # @raise [OverloadedError, AuthError, LostError, ConnectionError, InvalidArgumentError,
     #   ClosedError]
     # @return [Ticket, Object]
-    def acquire(key, lease: nil, wait_timeout: nil, auto_extend: nil, &block)
-      acquire_set([key], lease:, wait_timeout:, auto_extend:, &block)
+    def acquire(key, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
+      acquire_keys([key], Options.acquire(lease, wait_timeout, auto_extend, Arguments.wire_limit(limit, shared)), block)
     end
 
     # Atomically acquires up to 16 keys, with one ticket for all of them. Requests for overlapping
-    # sets never deadlock. In all other respects, this method behaves like {#acquire}.
+    # sets never deadlock. A set is always exclusive, so `limit` and `shared` raise
+    # {InvalidArgumentError}. In all other respects, this method behaves like {#acquire}.
     #
     # @param keys [Enumerable<String>]
     # @return [Ticket, Object]
-    def acquire_set(keys, lease: nil, wait_timeout: nil, auto_extend: nil, &block)
-      sent, shown = Arguments.wire_set(keys, @options.key_prefix)
-      how = Options.acquire(lease, wait_timeout, auto_extend)
-      hold(block) { |core, call, now_ns| core.acquire(sent, shown, how, call, now_ns) }
+    def acquire_set(keys, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
+      Arguments.exclusive_set(limit, shared)
+      acquire_keys(keys, Options.acquire(lease, wait_timeout, auto_extend), block)
     end
 
-    # Acquires a key if it is currently free. Otherwise, returns nil without calling the block.
+    # Acquires a key if that needs no wait. Otherwise, returns nil without calling the block.
     #
     # @return [Ticket, Object, nil]
-    def try_acquire(key, lease: nil, auto_extend: nil, &block)
-      sent, shown = Arguments.wire_set([key], @options.key_prefix)
-      how = Options.acquire(lease, 0, auto_extend)
+    def try_acquire(key, lease: nil, auto_extend: nil, limit: nil, shared: false, &block)
       call = Call.new
-      hold(block, call) { |core, _, now_ns| core.acquire(sent, shown, how, call, now_ns) }
+      acquire_keys([key], Options.acquire(lease, 0, auto_extend, Arguments.wire_limit(limit, shared)), block, call)
     rescue HeldError
       raise if call.request.ticket # The error came from the block.
     end
@@ -115,12 +120,27 @@ module Ticketing
       nil
     end
 
-    # @return [String] a description of the client
-    def inspect
-      "#<#{self.class}#{' closed' if @closed}>"
+    # Returns who holds a key, and how many wait for it. The answer is only a hint, because the key
+    # can change hands at any time.
+    #
+    # Without a key, this method describes the client, like `Object#inspect`.
+    #
+    # @param key [String]
+    # @raise [ConnectionError, AuthError, InvalidArgumentError, ClosedError]
+    # @return [Inspection, String]
+    def inspect(key = NO_KEY)
+      return "#<#{self.class}#{' closed' if @closed}>" if NO_KEY.equal?(key)
+
+      sent = Arguments.wire_key(key, @options.key_prefix)
+      driver.call { |core, call, now_ns| core.inspect_key(sent, call, now_ns) }
     end
 
     private
+
+    def acquire_keys(keys, how, body, call = Call.new)
+      sent, shown = Arguments.wire_set(keys, @options.key_prefix)
+      hold(body, call) { |core, _, now_ns| core.acquire(sent, shown, how, call, now_ns) }
+    end
 
     def new_driver(forked: false)
       Driver.new(@options.settings(forked:), @options.transport, Log.new(@options.logger), @options.on_event)

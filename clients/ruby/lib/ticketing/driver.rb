@@ -223,7 +223,7 @@ module Ticketing
         value = effect.value
         # Create the Ticket on this thread, so that an interrupted caller can't leave an untracked
         # ticket behind.
-        effect.call.settle(value && Ticket.new(self, value), effect.error)
+        effect.call.settle(value.is_a?(HeldTicket) ? Ticket.new(self, value) : value, effect.error)
       when Effects::Notify then @event_hook.offer(effect.event)
       when Effects::TicketLost then effect.listeners.each { |block, _| @loss_notices.add(block, effect.reason) }
       when Effects::LogLine then @log.post(effect.level, effect.text)

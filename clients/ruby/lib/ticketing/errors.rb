@@ -33,7 +33,7 @@ module Ticketing
   end
 
   # An argument is invalid. Either the client rejected it before sending anything, or it exceeds a
-  # server limit.
+  # server limit, or the server is too old for the call.
   class InvalidArgumentError < Error
   end
 

@@ -5,5 +5,5 @@ module Ticketing
   private_constant :AcquireOptions, :Alarm, :Arguments, :Call, :Clock, :Constants, :Core, :Deadlines, :Driver, :Effects,
                    :Endpoint, :HeldTicket, :Hook, :Link, :Log, :NEVER, :Options, :Request, :Requests, :Rounds, :Backoff,
                    :Settings, :Stream, :Tickets, :Transport, :Urls, :Wire, :Attempt, :Dialer, :LossNotices,
-                   :SecretFile, :Threads, :Tls, :Unwinding
+                   :Label, :SecretFile, :Threads, :Tls, :Unwinding
 end

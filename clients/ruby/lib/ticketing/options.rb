@@ -20,7 +20,7 @@ module Ticketing
       @transport = transport_of(tls, speaks_tls)
       @secret = Arguments.secret(secret || secret_from_environment)
       @name = name || Options.variable('TICKETING_NAME')
-      @label = label && Arguments.label(label)
+      @label = label && Label.explicit(label)
       @identity = [client_id, seed]
       @logger = logger
       @lazy = lazy
@@ -40,10 +40,10 @@ module Ticketing
       value.b.strip.force_encoding(value.encoding) unless value.b.strip.empty?
     end
 
-    # Validates and returns the options for one acquire call.
-    def self.acquire(lease, wait_timeout, auto_extend)
+    # Validates and returns the options for one acquire call. The limit is already validated.
+    def self.acquire(lease, wait_timeout, auto_extend, limit = nil)
       AcquireOptions.new(lease && Arguments.positive_ms('lease', lease),
-                         wait_timeout && Arguments.wait_ms(wait_timeout), auto_extend)
+                         wait_timeout && Arguments.wait_ms(wait_timeout), auto_extend, limit)
     end
 
     def key_prefix
@@ -59,7 +59,7 @@ module Ticketing
       client_id, seed = forked ? nil : @identity
       Settings.new(**@settings, client_id: client_id || SecureRandom.random_number(2**64),
                                 seed: seed&.b || SecureRandom.bytes(16),
-                                label: @label || Arguments.label_of(@name || "#{Socket.gethostname}:#{Process.pid}").b)
+                                label: @label || Label.from_name(@name || "#{Socket.gethostname}:#{Process.pid}"))
     end
 
     private

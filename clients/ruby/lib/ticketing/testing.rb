@@ -6,33 +6,34 @@ module Ticketing
   # Test doubles for code that uses a {Client}. Load them with `require 'ticketing/testing'`.
   module Testing
     # Behaves like a {Client} with its own private server, but uses no threads or sockets. Acquiring
-    # a held key raises {TimeoutError} immediately, because nothing could release the key while the
-    # test was waiting.
+    # a key that has no room raises {TimeoutError} immediately, because nothing could release the key
+    # while the test was waiting.
     class FakeClient
+      Grant = Struct.new(:keys, :limit, :ticket)
+      NO_KEY = Object.new.freeze
+      private_constant :Grant, :NO_KEY
+
       def initialize
-        @held = {}
+        @grants = {}
         @last_token = 0
       end
 
       # Acquires a key as {Client#acquire} does.
-      def acquire(key, lease: nil, wait_timeout: nil, auto_extend: nil, &block)
-        acquire_set([key], lease:, wait_timeout:, auto_extend:, &block)
+      def acquire(key, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
+        how = Options.acquire(lease, wait_timeout, auto_extend, Arguments.wire_limit(limit, shared))
+        acquire_keys([key], how, lease, block)
       end
 
       # Acquires keys as {Client#acquire_set} does.
-      def acquire_set(keys, lease: nil, wait_timeout: nil, auto_extend: nil, &block)
-        sent, shown = Arguments.wire_set(keys)
-        how = Options.acquire(lease, wait_timeout, auto_extend)
-        ping
-        raise (how.wait_ms&.zero? ? HeldError : TimeoutError), "#{Arguments.quoted(shown)} is held" unless free?(sent)
-
-        hold(sent, FakeTicket.new(*shown, token: @last_token += 1, lease: lease || 30), block)
+      def acquire_set(keys, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
+        Arguments.exclusive_set(limit, shared)
+        acquire_keys(keys, Options.acquire(lease, wait_timeout, auto_extend), lease, block)
       end
 
       # Acquires a key as {Client#try_acquire} does.
-      def try_acquire(key, lease: nil, auto_extend: nil, &block)
-        Options.acquire(lease, 0, auto_extend)
-        acquire(key, lease:, wait_timeout: 0, auto_extend:, &block) if free?([Arguments.wire_key(key)]) || @closed
+      def try_acquire(key, lease: nil, auto_extend: nil, limit: nil, shared: false, &block)
+        how = Options.acquire(lease, 0, auto_extend, Arguments.wire_limit(limit, shared))
+        acquire_keys([key], how, lease, block) if room?(Arguments.wire_key(key), how.limit || 1) || @closed
       end
 
       # Takes over a ticket as {Client#adopt} does.
@@ -40,13 +41,26 @@ module Ticketing
         token, key = Arguments.parse_reference(reference)
         Options.acquire(lease, nil, auto_extend)
         ping
-        old = @held[key]
-        unless old&.token == token && old.state == :handed_over
-          raise NotHeldError,
-                "no ticket has the reference #{reference}"
+        old = @grants[token]
+        unless old&.keys&.include?(key) && old.ticket.state == :handed_over
+          raise NotHeldError, "no ticket has the reference #{reference}"
         end
 
-        hold(Arguments.wire_set(old.keys).first, FakeTicket.new(*old.keys, token:, lease: lease || 30), block)
+        hold(old.keys, old.limit, FakeTicket.new(*old.ticket.keys, token:, lease: lease || 30), block)
+      end
+
+      # Returns who holds a key, as {Client#inspect} does. Nobody ever waits.
+      def inspect(key = NO_KEY)
+        return super() if NO_KEY.equal?(key)
+
+        grants = grants_of(Arguments.wire_key(key))
+        ping
+        holders = grants.first(Constants::INSPECT_HOLDERS_MAX).map do |grant|
+          ticket = grant.ticket
+          remaining = ticket.held? ? ticket.remaining : ticket.lease
+          Wire::Holders.holder(ticket.token, grant.limit, remaining * 1000, "fake;ruby/#{VERSION}".b)
+        end
+        Inspection.new(holders:, holder_count: grants.size, waiter_count: 0, paused_for: 0.0)
       end
 
       # Raises {ClosedError} if the client is closed.
@@ -57,18 +71,36 @@ module Ticketing
       # Marks all held tickets as lost and makes further calls raise {ClosedError}.
       def close
         @closed = true
-        @held.each_value { |ticket| ticket.lose(:closed) }
+        @grants.values.each { |grant| grant.ticket.lose(:closed) }
         nil
       end
 
       private
 
-      def free?(keys)
-        keys.none? { |key| %i[held handed_over].include?(@held[key]&.state) }
+      def grants_of(key)
+        @grants.select! { |_, grant| %i[held handed_over].include?(grant.ticket.state) }
+        @grants.values.select { |grant| grant.keys.include?(key) }
       end
 
-      def hold(keys, ticket, body)
-        keys.each { |key| @held[key] = ticket }
+      # Whether one more holder would exceed neither its own limit nor any holder's.
+      def room?(key, limit)
+        limits = grants_of(key).map(&:limit)
+        [limit, *limits].all? { |one| one == Constants::HOLDER_LIMIT_SHARED || limits.size < one }
+      end
+
+      def acquire_keys(keys, how, lease, body)
+        sent, shown = Arguments.wire_set(keys)
+        limit = how.limit || 1
+        ping
+        unless sent.all? { |key| room?(key, limit) }
+          raise (how.wait_ms&.zero? ? HeldError : TimeoutError), "#{Arguments.quoted(shown)} is held"
+        end
+
+        hold(sent, limit, FakeTicket.new(*shown, token: @last_token += 1, lease: lease || 30), body)
+      end
+
+      def hold(keys, limit, ticket, body)
+        @grants[ticket.token] = Grant.new(keys, limit, ticket)
         return ticket unless body
 
         value = body.call(ticket)

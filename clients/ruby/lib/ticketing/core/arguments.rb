@@ -88,6 +88,25 @@ module Ticketing
       seconds == :forever ? WAIT_MS_FOREVER : whole_ms('wait_timeout', seconds)
     end
 
+    # Returns the limit to send, or nil for an exclusive ticket.
+    def wire_limit(limit, shared)
+      raise InvalidArgumentError, "shared must be true or false (got #{shared.inspect})" if shared && shared != true
+      return (HOLDER_LIMIT_SHARED if shared) if limit.nil?
+      raise InvalidArgumentError, 'pass either limit: or shared: true, not both' if shared
+
+      unless limit.is_a?(Integer) && limit.between?(1, HOLDER_LIMIT_MAX)
+        raise InvalidArgumentError, "limit must be an Integer from 1 to #{HOLDER_LIMIT_MAX} (got #{limit.inspect})"
+      end
+
+      limit if limit >= HOLDER_LIMIT_MIN
+    end
+
+    def exclusive_set(limit, shared)
+      return if limit.nil? && !shared
+
+      raise InvalidArgumentError, "a set can't have limit: or shared:, which apply only to acquiring a single key"
+    end
+
     # Builds the reference that `hand_over` returns. It consists of the ticket's token and first
     # key, including the key prefix.
     def format_reference(token, key)
@@ -101,22 +120,6 @@ module Ticketing
       return [digits.to_i, key] if key && digits.to_i <= TOKEN_MAX && key.bytesize <= KEY_BYTES_MAX
 
       raise InvalidArgumentError, "#{reference.inspect} is not a reference from hand_over: <token>:<key>"
-    end
-
-    # Builds a client's label from its name, the language and the library version. The name is
-    # sanitised and, if necessary, truncated.
-    def label_of(name)
-      tail = ";ruby/#{VERSION}"
-      clean = name.encode(Encoding::UTF_8, invalid: :replace, undef: :replace).gsub(/[^\x21-\x7e]/, '_')
-      clean[0, LABEL_BYTES_MAX - tail.bytesize] + tail
-    end
-
-    # Validates the `label` option, which is meant for tests.
-    def label(text)
-      return text.b if text.is_a?(String) && text.b.match?(/\A[\x21-\x7e]{1,64}\z/n)
-
-      raise InvalidArgumentError, 'the label must have 1 to 64 printable ASCII characters and no spaces ' \
-                                  "(got #{text.inspect})"
     end
 
     # Validates a secret. The error message never includes the secret.

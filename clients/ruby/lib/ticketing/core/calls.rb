@@ -2,8 +2,8 @@
 
 module Ticketing
   # The options for acquiring a key or set. Durations are in milliseconds, and unset options are
-  # nil.
-  AcquireOptions = Struct.new(:lease_ms, :wait_ms, :auto_extend) do
+  # nil. So is the limit of an exclusive ticket.
+  AcquireOptions = Struct.new(:lease_ms, :wait_ms, :auto_extend, :limit) do
     # Applies these options to a request, falling back on the client's defaults. Unless
     # `auto_extend` says otherwise, the default lease is renewed automatically and an explicit lease
     # is not.
@@ -16,20 +16,21 @@ module Ticketing
     end
   end
 
-  # The part of the core that starts acquire, adopt and ping calls.
+  # The part of the core that starts acquire, adopt, inspect and ping calls.
   class Core
     # Starts acquiring a key or a set of keys. `keys` holds the keys as they are sent to the server,
     # and `shown_keys` holds them as the caller passed them.
     def acquire(keys, shown_keys, options, call, now_ns)
       check_open
-      request = Request.new(keys.size == 1 ? OP_ACQUIRE : OP_ACQUIRE_SET, call, now_ns)
+      operation = keys.size == 1 ? OP_ACQUIRE : OP_ACQUIRE_SET
+      request = Request.new(options.limit ? OP_ACQUIRE_LIMITED : operation, call, now_ns)
       request.keys = keys
       request.shown_keys = shown_keys
       options.apply_to(request, @settings.defaults)
       request.id = @requests.take_id
-      request.frame = acquire_frame(request)
+      request.frame = acquire_frame(request, options.limit)
       set_wait_bounds(request)
-      @requests.issue(request, now_ns)
+      options.limit && refuse_if_too_old(request, now_ns) ? request : @requests.issue(request, now_ns)
     end
 
     # Starts adopting the ticket identified by a hand-over reference.
@@ -44,6 +45,16 @@ module Ticketing
       request.frame = Wire::Frames.extend_lease(request.id, token, request.lease_ms, key)
       set_reply_bound(request)
       @requests.issue(request, now_ns)
+    end
+
+    # Asks who holds a key.
+    def inspect_key(key, call, now_ns)
+      check_open
+      request = Request.new(OP_INSPECT, call, now_ns)
+      request.id = @requests.take_id
+      request.frame = Wire::Frames.inspect_key(request.id, key)
+      set_reply_bound(request)
+      refuse_if_too_old(request, now_ns) ? request : @requests.issue(request, now_ns)
     end
 
     # Checks that the server responds.
@@ -62,8 +73,21 @@ module Ticketing
       raise ClosedError, @closed_because if @closed_because
     end
 
-    def acquire_frame(request)
-      if request.keys.size == 1
+    # Fails a request that the connected server would not understand. Returns whether it did.
+    def refuse_if_too_old(request, now_ns)
+      return false unless @link.ready? && @link.version < Wire::SHARING_VERSION
+      return false unless request.op == OP_ACQUIRE_LIMITED || request.op == OP_INSPECT
+
+      text = "the server at #{@link.endpoint} is too old: it speaks protocol version #{@link.version}, and " \
+             "#{request.acquire? ? 'limit: or shared:' : 'inspect'} needs version #{Wire::SHARING_VERSION}"
+      give_up(request, InvalidArgumentError.new(text), now_ns)
+      true
+    end
+
+    def acquire_frame(request, limit)
+      if limit
+        Wire::Frames.acquire_limited(request.id, request.wait_ms, request.lease_ms, limit, request.keys.first)
+      elsif request.keys.size == 1
         Wire::Frames.acquire(request.id, request.wait_ms, request.lease_ms, request.keys.first)
       else
         Wire::Frames.acquire_set(request.id, request.wait_ms, request.lease_ms, request.keys)

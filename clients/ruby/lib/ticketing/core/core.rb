@@ -120,6 +120,7 @@ module Ticketing
       settle_call(@opening)
       @opening = nil
       @requests.queue_again(now_ns)
+      @requests.in_order.each { |request| refuse_if_too_old(request, now_ns) } # A failed request is not written.
       @tickets.after_reconnect(now_ns)
     end
 

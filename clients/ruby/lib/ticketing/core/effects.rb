@@ -3,7 +3,7 @@
 module Ticketing
   # The actions that the core asks the driver to perform. They are carried out in order.
   module Effects
-    # Deliver a call's outcome: either a value (a HeldTicket or nil) or an error.
+    # Deliver a call's outcome: either a value (a HeldTicket, an Inspection or nil) or an error.
     Settled = Struct.new(:call, :value, :error)
     # Open a connection. The serial number identifies this attempt when the driver reports the
     # result. If the host is a name and there is no address, resolve the name instead; the core then

@@ -92,7 +92,7 @@ module Ticketing
     def request_due(request, now_ns)
       if now_ns >= request.warn_ns
         waited_s = ((now_ns - request.called_ns) / NS_PER_S.to_f).round
-        own = ', which this client holds itself (locks are not reentrant)' if @tickets.held_since?(request)
+        own = ', which this client holds itself (locks are not reentrant)' if @tickets.held_since?(request, now_ns)
         log(:warn, "still waiting for #{Arguments.quoted(request.shown_keys)} after #{waited_s} s#{own}")
         request.warn_ns = NEVER
       end

@@ -20,6 +20,7 @@ module Ticketing
       greeting = Wire::Greeting.new(@greeting)
       return [nil, drop(no_common_version(greeting), now_ns)] unless greeting.common_version?
 
+      @version = greeting.common_version
       say_hello
       @core.deadlines.set(self, now_ns + (CLIENT_HANDSHAKE_TIMEOUT_MS * Core::NS_PER_MS))
       data.byteslice(taken..)
@@ -27,15 +28,15 @@ module Ticketing
 
     def no_common_version(greeting)
       ProtocolError.new("no common version: the server speaks #{greeting.min_version} to #{greeting.max_version}, " \
-                        "this client #{PROTOCOL_VERSION}")
+                        "this client #{PROTOCOL_VERSION_MIN} to #{PROTOCOL_VERSION}")
     end
 
     def say_hello
       settings = @core.settings
       @hellos += 1
       @nonce = Wire::Handshake.client_nonce(settings.seed, @hellos)
-      identity = Wire::Handshake.identity(PROTOCOL_VERSION, settings.client_id, @hellos, @nonce)
-      @outgoing << Wire::Handshake.hello(settings.secret, @greeting, identity, settings.label)
+      identity = Wire::Handshake.identity(@version, settings.client_id, @hellos, @nonce)
+      @outgoing << Wire::Handshake.hello(settings.secret, @greeting, identity, settings.label.bytes_for(@version))
       @state = :hello_sent
     end
 

@@ -29,6 +29,8 @@ module Ticketing
     private_constant :CONNECTED, :KEEPALIVE_ECHO
 
     attr_reader :serial, :endpoint, :outgoing
+    # The protocol version of the latest hello.
+    attr_reader :version
     # Whether any request was answered on this connection. If so, the next back-off delay is
     # shortened.
     attr_writer :answered

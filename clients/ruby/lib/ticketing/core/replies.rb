@@ -7,7 +7,7 @@ module Ticketing
                      DROP_OTHER_CLIENT => :other_client }.freeze
     # Maps each request-level error code to its exception class.
     ABOUT_A_REQUEST = { ERROR_BAD_FRAME => ProtocolError, ERROR_LEASE_TOO_LONG => InvalidArgumentError,
-                        ERROR_FORBIDDEN => AuthError }.freeze
+                        ERROR_FORBIDDEN => AuthError, ERROR_UPGRADE_PENDING => InvalidArgumentError }.freeze
     private_constant :DROP_REASONS, :ABOUT_A_REQUEST
 
     # Formats an error frame as a human-readable message.
@@ -34,6 +34,7 @@ module Ticketing
       when REPLY_DROPPED
         Wire::Checks.drop_reason(reply.code)
         @tickets.dropped(reply.token, DROP_REASONS[reply.code])
+      when REPLY_HOLDERS then @requests.settle(@requests.answered(reply.id) { |r| r.op == OP_INSPECT }, value: reply.tail)
       when REPLY_OVERLOADED then read_overloaded(reply)
       when REPLY_ERROR then return read_error(reply, now_ns)
       else raise Wire::Malformed, "unexpected frame #{reply.op.chr} after the handshake"

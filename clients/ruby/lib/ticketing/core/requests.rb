@@ -34,7 +34,7 @@ module Ticketing
     end
 
     def acquire?
-      @op == OP_ACQUIRE || @op == OP_ACQUIRE_SET
+      @op == OP_ACQUIRE || @op == OP_ACQUIRE_SET || @op == OP_ACQUIRE_LIMITED
     end
 
     def always_resent?

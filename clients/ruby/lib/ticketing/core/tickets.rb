@@ -78,14 +78,14 @@ module Ticketing
     def initialize(core)
       @core = core
       @held = {}
-      @held_keys = {}
       @expired = {}
     end
 
     # Whether one ticket has held one of a request's keys ever since the request was made.
-    def held_since?(request)
-      @held.values_at(*@held_keys.values_at(*request.keys)).any? do |ticket|
-        ticket && ticket.granted_ns <= request.called_ns
+    def held_since?(request, now_ns)
+      index_keys(now_ns) unless @indexed_ns && @indexed_ns > request.called_ns
+      request.keys.any? do |key|
+        @tokens[key]&.any? { |token| @held.key?(token) && @held[token].granted_ns <= request.called_ns }
       end
     end
 
@@ -122,11 +122,6 @@ module Ticketing
       ticket = enter(request.token, request, now_ns)
       prolong(ticket, request.queued_ns, lease_ms)
       hand_out(ticket, now_ns)
-    end
-
-    def take_in(ticket)
-      @held[ticket.token] = ticket
-      ticket.keys.each { |key| @held_keys[key] = ticket.token }
     end
 
     # Called when a ticket needs renewing or has expired.
@@ -242,6 +237,13 @@ module Ticketing
 
     private
 
+    # Collects the tokens that hold each key. Only the warning about a long wait needs them.
+    def index_keys(now_ns)
+      @indexed_ns = now_ns
+      @tokens = {}
+      @held.each { |token, ticket| ticket.keys.each { |key| (@tokens[key] ||= []) << token } }
+    end
+
     # Returns the clock drift allowance for the given duration: 0.2 %, rounded up.
     def margin_ns(sum_ns)
       ((sum_ns * CLIENT_EXPIRY_MARGIN_PER_MILLE) + 999) / 1000
@@ -250,8 +252,7 @@ module Ticketing
     def enter(token, request, now_ns)
       ticket = HeldTicket.new(token, request, now_ns)
       request.ticket = ticket
-      take_in(ticket)
-      ticket
+      @held[token] = ticket
     end
 
     def hand_out(ticket, now_ns)
@@ -317,7 +318,6 @@ module Ticketing
     def leave(ticket, state)
       ticket.state = state
       @held.delete(ticket.token)
-      ticket.keys.each { |key| @held_keys.delete(key) if @held_keys[key] == ticket.token }
       ticket.extend_ns = NEVER
       @core.deadlines.clear(ticket)
       @core.emit(Effects::TicketLost.new(ticket.listeners, ticket.lost_reason)) if state == :lost && ticket.listeners.any?

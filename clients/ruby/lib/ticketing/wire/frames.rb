@@ -5,6 +5,9 @@ module Ticketing
   module Wire
     include Constants
 
+    # The first protocol version with limits, inspection and labels in UTF-8.
+    SHARING_VERSION = 5
+
     # Raised for bytes that violate the protocol.
     class Malformed < StandardError; end
 
@@ -22,6 +25,14 @@ module Ticketing
       def acquire_set(request_id, wait_ms, lease_ms, keys)
         tail = keys.reduce([keys.size].pack('C')) { |packed, key| packed << key.bytesize << key }
         [OP_ACQUIRE_SET, 16 + tail.bytesize, request_id, wait_ms, lease_ms].pack('CnQ>NN') << tail
+      end
+
+      def acquire_limited(request_id, wait_ms, lease_ms, limit, key)
+        [OP_ACQUIRE_LIMITED, 18 + key.bytesize, request_id, wait_ms, lease_ms, limit].pack('CnQ>NNn') << key
+      end
+
+      def inspect_key(request_id, key)
+        [OP_INSPECT, 8 + key.bytesize, request_id].pack('CnQ>') << key
       end
 
       def release(request_id, token, key)

@@ -7,7 +7,7 @@ module Ticketing
     # - `id` is the request id, or the value echoed in reply to a ping.
     # - `ms` is the time spent waiting, or the lease duration.
     # - `code` is the server's role, the reason a ticket was dropped, or an error code.
-    # - `tail` is the leader's address, or an error message.
+    # - `tail` is the leader's address, an error message, or an Inspection.
     Reply = Struct.new(:op, :id, :token, :ms, :code, :tail, :keepalive_s, :fingerprint, :proof)
 
     # Splits a server's byte stream into replies. Between reads, it buffers at most one incomplete
@@ -70,8 +70,41 @@ module Ticketing
         when REPLY_WELCOME
           role, keepalive_s, fingerprint, proof, leader = body.unpack('Cna32a32a*')
           Reply.new(operation, nil, nil, nil, role, leader, keepalive_s, fingerprint, proof)
+        when REPLY_HOLDERS
+          id, holder_count, waiter_count, paused_ms, oldest = body.unpack('Q>NNNa*')
+          holders = Holders.parse(oldest)
+          found = Inspection.new(holders:, holder_count:, waiter_count:, paused_for: paused_ms / 1000.0)
+          Reply.new(operation, id, nil, nil, nil, found)
         else Reply.new(operation, body.unpack1('Q>'))
         end
+      end
+    end
+
+    # The entries at the end of a `holders` reply.
+    module Holders
+      include Constants
+
+      module_function
+
+      def parse(rest)
+        holders = []
+        until rest.empty?
+          raise Malformed, "more than #{INSPECT_HOLDERS_MAX} holders are listed" if holders.size == INSPECT_HOLDERS_MAX
+
+          token, limit, remaining_ms, length, rest = rest.unpack('Q>nNCa*')
+          raise Malformed, 'a holder is cut off' unless token && limit && remaining_ms && length && length <= rest.bytesize
+
+          holders << holder(token, limit, remaining_ms, rest.slice!(0, length))
+        end
+        holders
+      end
+
+      def holder(token, limit, remaining_ms, label)
+        raise Malformed, 'a holder has a limit of 0' if limit.zero?
+        raise Malformed, "the label #{label.dump} is not valid" unless Checks.label?(label)
+
+        Holder.new(token:, limit: (limit unless limit == HOLDER_LIMIT_SHARED), remaining: remaining_ms / 1000.0,
+                   label: label.force_encoding(Encoding::UTF_8))
       end
     end
 
@@ -86,6 +119,12 @@ module Ticketing
         return if keepalive_s.between?(KEEPALIVE_S_MIN, KEEPALIVE_S_MAX)
 
         raise Malformed, "keepalive_s #{keepalive_s} is not #{KEEPALIVE_S_MIN} to #{KEEPALIVE_S_MAX}"
+      end
+
+      # Whether the bytes fit into a label, and are UTF-8 without control characters.
+      def label?(data)
+        text = data.dup.force_encoding(Encoding::UTF_8)
+        data.bytesize <= LABEL_BYTES_MAX && text.valid_encoding? && !text.match?(/\p{Cc}/)
       end
 
       def drop_reason(reason)

@@ -1,0 +1,110 @@
+# frozen_string_literal: true
+
+require_relative 'rig'
+
+module Ticketing
+  # Tests what the core does with each protocol version.
+  class VersionTest < Minitest::Test
+    include Rig
+
+    def advance(milliseconds)
+      @now += milliseconds * MS
+      @core.on_time(@now)
+    end
+
+    def reconnect(version)
+      @core.disconnected(@core.link.serial, ConnectionError.new('reset'), @now)
+      advance(1000)
+      connect(version:)
+    end
+
+    def inspect_key
+      call = Call.new
+      [call, @core.inspect_key('k'.b, call, @now)]
+    end
+
+    def error_of(call)
+      drain
+      @effects.grep(Effects::Settled).find { |effect| effect.call.equal?(call) }&.error
+    end
+
+    def sent_text
+      sent.map { |name, values| "#{name} #{values[:request_id]}" }.join(', ')
+    end
+
+    def test_the_hello_has_the_highest_common_version
+      { 4 => [4, 'test___'], 5 => [5, 'test é'.b], 6 => [5, 'test é'.b] }.each do |offered, expected|
+        reconnect(offered)
+        assert_equal expected, @hello.values_at(:version, :label)
+      end
+    end
+
+    def test_an_old_server_gets_no_new_call
+      reconnect(4)
+      [acquire(limit: 3), inspect_key].each do |call, _|
+        assert_instance_of InvalidArgumentError, error_of(call)
+        assert_match(/too old.*version 4.*version 5/, error_of(call).message)
+      end
+      acquire
+      assert_equal 'acquire 3', sent_text
+    end
+
+    def test_after_a_downgrade_only_a_sent_acquire_is_cancelled
+      calls = [acquire(limit: 3), inspect_key]
+      acquire('plain')
+      assert_equal 'acquire_limited 1, inspect 2, acquire 3', sent_text
+      calls << acquire('unsent', limit: 2)
+      reconnect(4)
+      assert_equal 'acquire 3, cancel 5', sent_text
+      calls.each { |call, _| assert_instance_of InvalidArgumentError, error_of(call) }
+    end
+
+    def test_an_inspect_is_resent_until_its_reply_timeout
+      call, = inspect_key
+      sent
+      reconnect(5)
+      assert_equal 'inspect 1', sent_text
+      advance(10_000)
+      assert_instance_of ConnectionError, error_of(call)
+    end
+
+    def test_a_refusal_fails_only_its_call
+      kinds = { Constants::ERROR_UPGRADE_PENDING => InvalidArgumentError, Constants::ERROR_FORBIDDEN => AuthError }
+      kinds.each do |code, kind|
+        calls = [acquire(limit: 2), inspect_key]
+        sent
+        calls.each do |call, request|
+          assert_nil error_of(call)
+          reply(:error, request_id: request.id, code:, text: 'because')
+          assert_instance_of kind, error_of(call)
+          assert_includes error_of(call).message, 'because'
+        end
+      end
+      assert_predicate @core.link, :ready?
+    end
+
+    def test_the_warning_knows_every_ticket_of_a_key
+      held(lease: 60, limit: 2)
+      @core.tickets.release(held(token: 8, lease: 60, limit: 2), nil, @now)
+      acquire
+      advance(10_000)
+      held('later', token: 9, lease: 60)
+      acquire('later')
+      advance(10_000)
+      drain
+      assert_equal(2, @effects.grep(Effects::LogLine).count { |line| line.text.include?('holds itself') })
+    end
+
+    def test_names_stay_readable
+      tail = ";ruby/#{VERSION}"
+      { "müller café\n\u0085\xff😀" => 'müller café___😀', 'é'.b => 'é', 'é'.encode('ISO-8859-1') => 'é',
+        "a#{'請' * 30}" => "a#{'請' * ((63 - tail.size) / 3)}" }.each do |name, shown|
+        assert_equal "#{shown}#{tail}".b, Label.from_name(name).bytes_for(5)
+      end
+      assert_equal "m_ller_caf__#{tail}", Label.from_name('müller café😀').bytes_for(4)
+      ['', "a\tb", "\u009f", "\xff".b, 'é' * 33, :label].each do |label|
+        assert_raises(InvalidArgumentError) { Label.explicit(label) }
+      end
+    end
+  end
+end
