@@ -55,7 +55,7 @@ module Ticketing
     #   ClosedError]
     # @return [Ticket, Object]
     def acquire(key, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
-      acquire_keys([key], Options.acquire(lease, wait_timeout, auto_extend, Arguments.wire_limit(limit, shared)), block)
+      acquire_key(key, Options.acquire(lease, wait_timeout, auto_extend, Arguments.wire_limit(limit, shared)), block)
     end
 
     # Atomically acquires up to 16 keys, with one ticket for all of them. Requests for overlapping
@@ -66,7 +66,9 @@ module Ticketing
     # @return [Ticket, Object]
     def acquire_set(keys, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
       Arguments.exclusive_set(limit, shared)
-      acquire_keys(keys, Options.acquire(lease, wait_timeout, auto_extend), block)
+      sent, shown = Arguments.wire_set(keys, @options.key_prefix)
+      how = Options.acquire(lease, wait_timeout, auto_extend)
+      hold(block) { |core, call, now_ns| core.acquire(sent, shown, how, call, now_ns) }
     end
 
     # Acquires a key if that needs no wait. Otherwise, returns nil without calling the block.
@@ -74,7 +76,7 @@ module Ticketing
     # @return [Ticket, Object, nil]
     def try_acquire(key, lease: nil, auto_extend: nil, limit: nil, shared: false, &block)
       call = Call.new
-      acquire_keys([key], Options.acquire(lease, 0, auto_extend, Arguments.wire_limit(limit, shared)), block, call)
+      acquire_key(key, Options.acquire(lease, 0, auto_extend, Arguments.wire_limit(limit, shared)), block, call)
     rescue HeldError
       raise if call.request.ticket # The error came from the block.
     end
@@ -137,8 +139,9 @@ module Ticketing
 
     private
 
-    def acquire_keys(keys, how, body, call = Call.new)
-      sent, shown = Arguments.wire_set(keys, @options.key_prefix)
+    def acquire_key(key, how, body, call = Call.new)
+      sent = [Arguments.wire_key(key, @options.key_prefix)]
+      shown = [key.frozen? ? key : key.dup.freeze]
       hold(body, call) { |core, _, now_ns| core.acquire(sent, shown, how, call, now_ns) }
     end
 

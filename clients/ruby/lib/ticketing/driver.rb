@@ -8,6 +8,8 @@ module Ticketing
     # interrupted.
     attr_accessor :request
     attr_writer :dropped
+    # The error, if the call has failed. Read it after {#outcome} has returned.
+    attr_reader :error
 
     def initialize
       @outcome = Thread::Queue.new
@@ -18,7 +20,11 @@ module Ticketing
     end
 
     def settle(value, error)
-      @outcome << [value, error]
+      return if @settled
+
+      @settled = true
+      @error = error
+      @outcome << value
     end
 
     def outcome
@@ -86,7 +92,8 @@ module Ticketing
     def call(call = Call.new, &start)
       settled = false
       post { |core, now_ns| begin_call(core, call, now_ns, &start) }
-      value, error = call.outcome
+      value = call.outcome
+      error = call.error
       settled = true
       raise error.dup, cause: error.origin || $ERROR_INFO if error
 

@@ -109,6 +109,7 @@ module Ticketing
         core.tickets.release(@held, call, now_ns)
         nil
       end
+      ObjectSpace.undefine_finalizer(self) unless frozen? # Cheaper than running it.
       nil
     end
 

@@ -196,7 +196,7 @@ module Ticketing
 
     # Whether a connection is open or being opened.
     def exists?
-      CONNECTED.include?(@state)
+      @state == :ready || CONNECTED.include?(@state)
     end
 
     def why_timed_out

@@ -73,7 +73,8 @@ module Ticketing
     # How long the client remembers an expired ticket, so that it can recognise a late `dropped`
     # notification from the server.
     EXPIRED_KEPT_NS = 60 * Core::NS_PER_S
-    private_constant :EXPIRED_KEPT_NS
+    RELEASABLE = %i[held lost confirming].freeze
+    private_constant :EXPIRED_KEPT_NS, :RELEASABLE
 
     def initialize(core)
       @core = core
@@ -185,7 +186,7 @@ module Ticketing
         @core.link.start(now_ns) # After an auth error, the link may be idle.
       elsif ticket.release then @core.settle_call(call, error: ticket.release_error)
       elsif is_lost && (ticket.gone || @core.ended?) then @core.settle_call(call, error: ticket.lost_error)
-      elsif %i[held lost confirming].include?(ticket.state)
+      elsif RELEASABLE.include?(ticket.state)
         ticket.release_calls << call if call
         send_release(ticket, now_ns)
       else
@@ -211,7 +212,7 @@ module Ticketing
       ticket.release_error ||= error
       if ticket.state == :releasing
         ticket.state = :released
-        unless ticket.release_error
+        if @core.settings.observed && !ticket.release_error
           @core.notify(:released, keys: ticket.shown_keys, token: ticket.token,
                                   held: (now_ns - ticket.granted_ns) / Core::NS_PER_S.to_f)
         end
@@ -266,8 +267,10 @@ module Ticketing
       ticket.granted_ns = now_ns
       ticket.acquire = nil
       set_due(ticket)
-      @core.notify(:granted, keys: ticket.shown_keys, token: ticket.token,
-                             waited: (now_ns - request.called_ns) / Core::NS_PER_S.to_f)
+      if @core.settings.observed
+        @core.notify(:granted, keys: ticket.shown_keys, token: ticket.token,
+                               waited: (now_ns - request.called_ns) / Core::NS_PER_S.to_f)
+      end
       @core.requests.settle(request, value: ticket)
     end
 
@@ -321,7 +324,7 @@ module Ticketing
       ticket.extend_ns = NEVER
       @core.deadlines.clear(ticket)
       @core.emit(Effects::TicketLost.new(ticket.listeners, ticket.lost_reason)) if state == :lost && ticket.listeners.any?
-      ticket.listeners = []
+      ticket.listeners = [] unless ticket.listeners.empty?
     end
 
     def send_release(ticket, now_ns)
