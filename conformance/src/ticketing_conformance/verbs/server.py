@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import signal
 import time
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from ticketing_server.testing import ServerBroken
 
-from ticketing_conformance.peers.real_server import RealServer
+from ticketing_conformance.peers.real_server import RealServer, total
 from ticketing_conformance.peers.server_pool import ServerPool
 from ticketing_conformance.script.context import SECRET, Arguments, Context, RunBroken, StepFailed
 
@@ -123,22 +124,23 @@ class ServerVerbs:
         deadline = time.monotonic() + self._context.seconds_left(seconds)
         wanted = {name: int(value) for name, value in arguments.rest().items()}
         while True:
-            found = {name: self._count(server, name) for name in wanted}
+            metrics = server.metrics()
+            found = {name: self._count(metrics, name) for name in wanted}
             if found == wanted:
                 return
             if time.monotonic() > deadline:
                 raise StepFailed(f"the server has {found} after {seconds:g} s, expected {wanted}")
             time.sleep(POLL_SECONDS)
 
-    def _count(self, server: RealServer, name: str) -> int:
+    def _count(self, metrics: Mapping[tuple[str, str], float], name: str) -> int:
         if name == "tickets":
-            return server.metric("ticketing_tickets")
+            return total(metrics, "ticketing_tickets")
         if name == "connections":
-            return server.metric("ticketing_connections")
+            return total(metrics, "ticketing_connections")
         if name in ("attached", "detached", "held_back"):
-            return server.metric("ticketing_waiters", f'state="{name}"')
+            return total(metrics, "ticketing_waiters", f'state="{name}"')
         if name == "waiters":
-            return server.metric("ticketing_waiters")
+            return total(metrics, "ticketing_waiters")
         raise StepFailed(f"server has no count {name}")
 
     def _do_metric(self, arguments: Arguments) -> dict[str, Any]:
