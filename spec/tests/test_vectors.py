@@ -140,7 +140,10 @@ def test_hashes_come_out(stem: str) -> None:
             assert codec.fingerprint(spec, got.get("cluster_id")) == want
 
 
-@pytest.mark.parametrize("stem", FILES)
+# Schema validation is slow, and the files of the frozen versions don't change.
+@pytest.mark.parametrize(
+    "stem", [f if f.startswith("v5") else pytest.param(f, marks=pytest.mark.slow) for f in FILES]
+)
 def test_json_says_the_same(stem: str) -> None:
     document = json.loads((VECTORS / "json" / f"{stem}.json").read_text("ascii"))
     schema = json.loads((SPEC_DIR / "schema" / "vectors.schema.json").read_text())
