@@ -1,5 +1,6 @@
 /** The adapter's commands, implemented with the client's public API and the codec. */
 
+import { isUtf8 } from "node:buffer";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
@@ -71,6 +72,13 @@ function keyOf(key: Uint8Array, asText: boolean): Key {
     const units = Array.from(key, (byte) => (byte < 0x80 ? byte : 0xdc00 + byte));
     return String.fromCharCode(...units);
   }
+}
+
+/** Returns the name, with a lone surrogate for each invalid sequence. */
+function nameOf(fields: Fields): string | undefined {
+  const name = text(fields, "name");
+  if (name === undefined || isUtf8(bytes(fields, "name"))) return name;
+  return name.replaceAll("\ufffd", "\udc80");
 }
 
 function asBytes(key: Key): Uint8Array {
@@ -182,7 +190,7 @@ export class Verbs {
       clientId: "client_id" in fields ? BigInt(fields.client_id as number) : undefined,
       seed: "seed" in fields ? bytes(fields, "seed") : undefined,
       label: "label" in fields ? bytes(fields, "label") : undefined,
-      name: text(fields, "name")?.replaceAll("\ufffd", "\udc80"), // Invalid bytes stay invalid.
+      name: nameOf(fields),
       keyPrefix: "key_prefix" in fields ? bytes(fields, "key_prefix") : undefined,
       leaseMs: milliseconds(fields, "lease"),
       waitTimeoutMs: milliseconds(fields, "wait"),
