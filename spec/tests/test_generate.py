@@ -6,6 +6,7 @@ A stale file must make the CI check fail.
 from __future__ import annotations
 
 import json
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -36,7 +37,10 @@ def test_every_file_begins_with_generator_and_digest() -> None:
         assert any(digest in first for digest in DIGESTS), name
 
 
-def test_stale_files_are_rewritten_at_home_and_refused_in_ci(tmp_path: Path) -> None:
+def test_stale_files_are_rewritten_at_home_and_refused_in_ci(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(generate, "outputs", cache(generate.outputs))
     said: list[str] = []
     assert not generate.generate(said.append, check_only=True, root=tmp_path)
     assert len(said) == len(generate.outputs())
