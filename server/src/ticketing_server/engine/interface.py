@@ -85,6 +85,8 @@ class TicketInfo(NamedTuple):
     """The time since the ticket's lease began."""
     left_ns: int
     """The time until the ticket's lease ends."""
+    limit: int = 1
+    """How many holders the ticket tolerates: 1 if exclusive, `HOLDER_LIMIT_SHARED` for a reader."""
 
 
 class WaiterInfo(NamedTuple):
@@ -108,6 +110,7 @@ class WaiterInfo(NamedTuple):
     """
     left_ns: int | None
     """The time until the waiter times out, or None if it has no timeout."""
+    limit: int = 1
 
 
 class KeyRow(NamedTuple):
@@ -115,7 +118,7 @@ class KeyRow(NamedTuple):
 
     key: bytes
     ticket: TicketInfo | None
-    """The ticket that holds the key, or None."""
+    """The oldest ticket that holds the key, or None."""
     attached: int
     """The number of attached waiters.
 
@@ -127,6 +130,9 @@ class KeyRow(NamedTuple):
 
     Detached waiters are ignored.
     """
+    holders: int = 0
+    limit: int | None = None
+    """The smallest limit among the holders, or None if there are none."""
 
 
 class KeyPage(NamedTuple):
@@ -172,6 +178,7 @@ class Counters:
     """
     tickets: int = 0
     held_keys: int = 0
+    """The number of keys that the tickets hold. Each shared ticket counts as one."""
     waiters_attached: int = 0
     waiters_held_back: int = 0
     waiters_detached: int = 0
@@ -195,6 +202,9 @@ class Counters:
     received_bytes: int = 0
     sent_bytes: int = 0
     draining: bool = False
+    shared_tickets: int = 0
+    """The number of tickets with a limit above 1, including readers."""
+    table_version: int = 1
 
 
 class Engine(Protocol):
@@ -280,7 +290,7 @@ class Engine(Protocol):
         """Build a page of at most `limit` items incrementally, to avoid delaying client requests.
 
         Tickets are sorted by `token`, and waiters by `joined`. `after` is that value for the last
-        item on the previous page, or 0. Pass `key` to list only that key's ticket or waiters.
+        item on the previous page, or 0. Pass `key` to list only that key's tickets or waiters.
 
         Yield None after each step, then yield the finished page. The engine can process requests
         between steps. Tickets that expire or are released in the meantime are omitted, so the page

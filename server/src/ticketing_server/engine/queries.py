@@ -21,7 +21,11 @@ from ticketing_server.engine.interface import (
     TicketInfo,
     WaiterInfo,
 )
-from ticketing_server.protocol.constants_gen import ERROR_LEASE_TOO_LONG, SET_KEYS_MAX
+from ticketing_server.protocol.constants_gen import (
+    ERROR_FORBIDDEN,
+    ERROR_LEASE_TOO_LONG,
+    SET_KEYS_MAX,
+)
 from ticketing_server.table.interface import Table, TicketRecord, WaiterRecord
 
 LOOKS_PER_STEP = 4_096
@@ -236,6 +240,9 @@ def counters(engine: Inspectable) -> Counters:
     errors = dict(engine.errors)
     if table.leases_too_long:
         errors[ERROR_LEASE_TOO_LONG] = table.leases_too_long
+    if table.forbidden:
+        # The engine counts the refused handshakes, and the table the refused requests.
+        errors[ERROR_FORBIDDEN] = errors.get(ERROR_FORBIDDEN, 0) + table.forbidden
     return Counters(
         requests=table.results,
         errors=errors,
@@ -258,4 +265,6 @@ def counters(engine: Inspectable) -> Counters:
         received_bytes=engine.received_bytes,
         sent_bytes=engine.sent_bytes,
         draining=engine.draining,
+        shared_tickets=table.shared_tickets,
+        table_version=engine.table.version,
     )

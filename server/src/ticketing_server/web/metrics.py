@@ -36,7 +36,7 @@ _ERROR_NAMES = {
 }
 # Prometheus sees no increase in a series that first appears with its first events. The counters of
 # failures therefore start at 0.
-_NO_OVERLOAD = {(op, "overloaded"): 0 for op in ("acquire", "acquire_set")}
+_NO_OVERLOAD = {(op, "overloaded"): 0 for op in ("acquire", "acquire_set", "acquire_limited")}
 _NO_ERRORS = dict.fromkeys(_ERROR_NAMES, 0)
 _NO_ENDS = dict.fromkeys(("released", "lease_over", "operator", "other_client"), 0)
 _NO_FAILURES = dict.fromkeys(CLOSE_REASONS.values(), 0)
@@ -201,6 +201,16 @@ def _table_families(counters: Counters) -> Iterator[Metric]:
     yield GaugeMetricFamily("ticketing_tickets", "Current tickets.", value=counters.tickets)
     yield GaugeMetricFamily(
         "ticketing_held_keys", "Keys held by current tickets.", value=counters.held_keys
+    )
+    yield GaugeMetricFamily(
+        "ticketing_shared_tickets",
+        "Current tickets with a limit above 1, including readers.",
+        value=counters.shared_tickets,
+    )
+    yield GaugeMetricFamily(
+        "ticketing_table_version",
+        "Version of the lock table's rules.",
+        value=counters.table_version,
     )
     yield _labelled_gauge(
         "ticketing_waiters",
