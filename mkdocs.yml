@@ -89,6 +89,9 @@ nav:
           - Java and Kotlin: clients/java/README.md
           - C#: clients/csharp/README.md
       - Frameworks:
+          - Spring Boot: clients/java/frameworks/spring-boot/README.md
+          - ShedLock: clients/java/frameworks/shedlock/README.md
+          - Spring Integration: clients/java/frameworks/spring-integration/README.md
           - docs/frameworks/celery.md
           - docs/frameworks/django.md
           - docs/frameworks/fastapi.md

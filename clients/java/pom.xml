@@ -111,6 +111,7 @@
             <includes>
               <include>src/**/*.java</include>
               <include>adapter/src/**/*.java</include>
+              <include>frameworks/*/src/**/*.java</include>
               <include>examples/**/*.java</include>
             </includes>
             <excludes>

@@ -33,5 +33,12 @@
         <module>../kotlin/oldest</module>
       </modules>
     </profile>
+    <profile>
+      <id>frameworks</id>
+      <modules>
+        <module>../frameworks</module>
+        <module>../frameworks/tests</module>
+      </modules>
+    </profile>
   </profiles>
 </project>

@@ -1,0 +1,88 @@
+package io.github.ticketingproject.boot;
+
+import io.github.ticketingproject.ClientBuilder;
+import io.github.ticketingproject.Event;
+import io.github.ticketingproject.TicketingClient;
+import io.github.ticketingproject.integration.TicketingLockRegistry;
+import io.github.ticketingproject.shedlock.TicketingLockProvider;
+import io.micrometer.core.instrument.MeterRegistry;
+import java.util.function.Consumer;
+import net.javacrumbs.shedlock.core.LockProvider;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.annotation.Qualifier;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.integration.support.locks.DistributedLock;
+import org.springframework.integration.support.locks.LockRegistry;
+
+/**
+ * Provides a {@link TicketingClient}, and a bean for each framework on the class path. A bean of
+ * your own replaces any of them.
+ */
+@AutoConfiguration(
+        afterName =
+                "org.springframework.boot.micrometer.metrics.autoconfigure.CompositeMeterRegistryAutoConfiguration")
+@EnableConfigurationProperties(TicketingProperties.class)
+public final class TicketingAutoConfiguration {
+    TicketingAutoConfiguration() {}
+
+    @Bean
+    @ConditionalOnMissingBean
+    TicketingClient ticketingClient(
+            TicketingProperties properties,
+            @Qualifier("ticketingMetrics") ObjectProvider<Consumer<Event>> metrics)
+            throws InterruptedException {
+        ClientBuilder builder = properties.builder();
+        metrics.ifAvailable(builder::onEvent);
+        return properties.connectFor() == null ? builder.buildLazy() : builder.build();
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(MeterRegistry.class)
+    @ConditionalOnBean(MeterRegistry.class)
+    static class Metrics {
+        @Bean
+        @ConditionalOnMissingBean(name = "ticketingMetrics")
+        TicketingMetrics ticketingMetrics(MeterRegistry registry) {
+            return new TicketingMetrics(registry);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HealthIndicator.class)
+    static class Health {
+        @Bean
+        @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
+        @ConditionalOnEnabledHealthIndicator("ticketing")
+        TicketingHealthIndicator ticketingHealthIndicator(TicketingClient client) {
+            return new TicketingHealthIndicator(client);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(LockProvider.class)
+    static class ShedLock {
+        @Bean
+        @ConditionalOnMissingBean(LockProvider.class)
+        TicketingLockProvider ticketingLockProvider(TicketingClient client) {
+            return new TicketingLockProvider(client);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(DistributedLock.class)
+    static class Integration {
+        @Bean
+        @ConditionalOnMissingBean(LockRegistry.class)
+        TicketingLockRegistry ticketingLockRegistry(TicketingClient client) {
+            return new TicketingLockRegistry(client);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+package io.github.ticketingproject.boot;
+
+import io.github.ticketingproject.Event;
+import io.micrometer.core.instrument.MeterRegistry;
+import io.micrometer.core.instrument.Timer;
+import java.util.Locale;
+import java.util.function.Consumer;
+
+/**
+ * An event hook that records the timers {@code ticketing.wait} and {@code ticketing.hold}, and the
+ * counter {@code ticketing.lost}. Keys are not tags, because their number has no bound.
+ */
+public final class TicketingMetrics implements Consumer<Event> {
+    private final MeterRegistry registry;
+    private final Timer granted;
+    private final Timer timedOut;
+    private final Timer held;
+
+    /**
+     * Registers the timers.
+     *
+     * @param registry the registry
+     */
+    public TicketingMetrics(MeterRegistry registry) {
+        this.registry = registry;
+        granted = registry.timer("ticketing.wait", "result", "granted");
+        timedOut = registry.timer("ticketing.wait", "result", "timed_out");
+        held = registry.timer("ticketing.hold");
+    }
+
+    @Override
+    public void accept(Event event) {
+        if (event instanceof Event.Granted grant) {
+            granted.record(grant.waited());
+        } else if (event instanceof Event.TimedOut timeout) {
+            timedOut.record(timeout.waited());
+        } else if (event instanceof Event.Released release) {
+            held.record(release.held());
+        } else if (event instanceof Event.Lost loss) {
+            String reason = loss.reason().name().toLowerCase(Locale.ROOT);
+            registry.counter("ticketing.lost", "reason", reason).increment();
+        }
+    }
+}

@@ -1,0 +1,97 @@
+package io.github.ticketingproject.boot;
+
+import io.github.ticketingproject.ClientBuilder;
+import io.github.ticketingproject.TicketingClient;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.HexFormat;
+import java.util.Optional;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+
+/**
+ * The client's options, as in {@link ClientBuilder}. An empty property counts as unset.
+ *
+ * @param url Server URL, such as ticketing://host:5225.
+ * @param secret Shared secret.
+ * @param name Client name that the server shows. Defaults to the host name and process id.
+ * @param keyPrefix Prefix that is added to every key.
+ * @param lease Default lease. Defaults to 30 seconds.
+ * @param waitTimeout Default wait timeout of the client's own acquire methods.
+ * @param autoExtend Whether the client's own acquire methods renew leases. Defaults to true unless
+ *     a lease is set.
+ * @param replyTimeout How long a call waits for the server's reply. Defaults to 10 seconds.
+ * @param connectFor How long startup waits for a server before it fails. By default, the
+ *     application starts without one.
+ * @param releaseOnClose Whether shutdown releases the locks of threads that are still working.
+ * @param fingerprint Required cluster fingerprint, in hexadecimal.
+ * @param tlsAuthority PEM file with the authority that signs the servers' certificates.
+ * @param tlsCertificate PEM file with the client certificate.
+ * @param tlsKey PEM file with the client's private key. Defaults to the certificate's file.
+ * @param tlsServerName Name that the servers' certificates must match.
+ */
+@ConfigurationProperties("ticketing")
+public record TicketingProperties(
+        String url,
+        String secret,
+        String name,
+        String keyPrefix,
+        Duration lease,
+        Duration waitTimeout,
+        Boolean autoExtend,
+        Duration replyTimeout,
+        Duration connectFor,
+        @DefaultValue("false") Boolean releaseOnClose,
+        String fingerprint,
+        String tlsAuthority,
+        String tlsCertificate,
+        String tlsKey,
+        String tlsServerName) {
+    /**
+     * Returns a builder with these options, for an application that defines its own client.
+     *
+     * @return a new builder
+     */
+    public ClientBuilder builder() {
+        ClientBuilder builder = TicketingClient.builder();
+        text(url).ifPresent(builder::url);
+        Optional.ofNullable(secret).filter(given -> !given.isEmpty()).ifPresent(builder::secret);
+        text(name).ifPresent(builder::name);
+        Optional.ofNullable(keyPrefix).ifPresent(builder::keyPrefix);
+        Optional.ofNullable(lease).ifPresent(builder::lease);
+        Optional.ofNullable(waitTimeout).ifPresent(builder::waitTimeout);
+        Optional.ofNullable(autoExtend).ifPresent(builder::autoExtend);
+        Optional.ofNullable(replyTimeout).ifPresent(builder::replyTimeout);
+        Optional.ofNullable(connectFor).ifPresent(builder::connectFor);
+        text(fingerprint).map(TicketingProperties::fromHex).ifPresent(builder::fingerprint);
+        text(tlsAuthority).map(Path::of).ifPresent(builder::tlsAuthority);
+        text(tlsServerName).ifPresent(builder::tlsServerName);
+        Optional<Path> certificate = text(tlsCertificate).map(Path::of);
+        Optional<Path> key = text(tlsKey).map(Path::of);
+        if (key.isPresent() && certificate.isEmpty()) {
+            throw new IllegalArgumentException(
+                    "ticketing.tls-key is set, but ticketing.tls-certificate is not");
+        }
+        certificate.ifPresent(file -> builder.tlsCertificate(file, key.orElse(file)));
+        return builder.releaseOnClose(Boolean.TRUE.equals(releaseOnClose));
+    }
+
+    private static Optional<String> text(String given) {
+        return Optional.ofNullable(given).map(String::strip).filter(text -> !text.isEmpty());
+    }
+
+    private static byte[] fromHex(String fingerprint) {
+        try {
+            return HexFormat.of().parseHex(fingerprint);
+        } catch (IllegalArgumentException e) {
+            throw new IllegalArgumentException(
+                    "ticketing.fingerprint must be hexadecimal (got " + fingerprint + ")", e);
+        }
+    }
+
+    /** Returns a string without the values, because they include the secret. */
+    @Override
+    public String toString() {
+        return "TicketingProperties";
+    }
+}

@@ -1,0 +1,157 @@
+package io.github.ticketingproject;
+
+import static io.github.ticketingproject.TestServer.eventually;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.ticketingproject.boot.TicketingAutoConfiguration;
+import io.github.ticketingproject.boot.TicketingHealthIndicator;
+import io.github.ticketingproject.boot.TicketingProperties;
+import io.github.ticketingproject.integration.TicketingLockRegistry;
+import io.github.ticketingproject.shedlock.TicketingLockProvider;
+import io.github.ticketingproject.testing.FakeClient;
+import io.micrometer.core.instrument.MeterRegistry;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.LockProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.health.contributor.Status;
+import org.springframework.boot.micrometer.metrics.autoconfigure.CompositeMeterRegistryAutoConfiguration;
+import org.springframework.boot.micrometer.metrics.autoconfigure.MetricsAutoConfiguration;
+import org.springframework.boot.micrometer.metrics.autoconfigure.export.simple.SimpleMetricsExportAutoConfiguration;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+
+class SpringBootTest {
+    private final ApplicationContextRunner runner =
+            new ApplicationContextRunner()
+                    .withConfiguration(AutoConfigurations.of(TicketingAutoConfiguration.class))
+                    .withPropertyValues("ticketing.url=" + TestServer.shared().url());
+
+    SpringBootTest() throws Exception {}
+
+    @Test
+    void thePropertiesReachTheClient() {
+        runner.withPropertyValues(
+                        "ticketing.name=billing",
+                        "ticketing.key-prefix=boot/",
+                        "ticketing.lease=10m",
+                        "ticketing.secret=",
+                        "ticketing.tls-authority=",
+                        "ticketing.release-on-close=")
+                .run(
+                        context -> {
+                            var lock = context.getBean(TicketingLockRegistry.class).obtain("k");
+                            lock.lock();
+                            assertThat(lock.ticket().lease()).isEqualTo(Duration.ofMinutes(10));
+                            context.close();
+                            try (TicketingClient other = TestServer.shared().client().build()) {
+                                assertThat(other.inspect("boot/k").holderCount())
+                                        .as("shutdown leaves a working thread its lock")
+                                        .isOne();
+                            }
+                        });
+    }
+
+    @Test
+    void healthAndMetricsReportTheClient() {
+        runner.withConfiguration(
+                        AutoConfigurations.of(
+                                MetricsAutoConfiguration.class,
+                                CompositeMeterRegistryAutoConfiguration.class,
+                                SimpleMetricsExportAutoConfiguration.class))
+                .withPropertyValues("ticketing.name=請求 1")
+                .run(
+                        context -> {
+                            var health = context.getBean(TicketingHealthIndicator.class).health();
+                            assertThat(health.getStatus()).isEqualTo(Status.UP);
+                            TicketingClient client = context.getBean(TicketingClient.class);
+                            Ticket ticket = client.acquire("metrics");
+                            assertThat(client.inspect("metrics").holders().get(0).name())
+                                    .isEqualTo("請求 1");
+                            client.tryAcquire("metrics", Duration.ofMillis(1));
+                            ticket.release();
+                            MeterRegistry meters = context.getBean(MeterRegistry.class);
+                            eventually("held", () -> meters.timer("ticketing.hold").count() == 1);
+                            assertThat(meters.get("ticketing.wait").timers())
+                                    .hasSize(2)
+                                    .allMatch(timer -> timer.count() == 1);
+                            client.acquire("metrics");
+                            client.close();
+                            eventually(
+                                    "lost", () -> meters.find("ticketing.lost").counter() != null);
+                        });
+    }
+
+    @Test
+    void onlyConnectForNeedsAServerAtStartup(@TempDir Path folder) {
+        ApplicationContextRunner alone =
+                runner.withPropertyValues(
+                        "ticketing.url=ticketing+unix://" + folder.resolve("none"),
+                        "ticketing.secret=sesame",
+                        "ticketing.reply-timeout=100ms");
+        alone.run(
+                context -> {
+                    var health = context.getBean(TicketingHealthIndicator.class).health();
+                    assertThat(health.getStatus()).isEqualTo(Status.DOWN);
+                    assertThat(context.getBean(TicketingProperties.class).toString())
+                            .doesNotContain("sesame");
+                });
+        alone.withPropertyValues("ticketing.connect-for=0")
+                .run(context -> assertThat(context).getFailure().hasMessageContaining("no server"));
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "url=redis://x, URL",
+        "lease=0, the lease",
+        "fingerprint=xyz, ticketing.fingerprint",
+        "tls-key=key.pem, ticketing.tls-certificate",
+        "tls-authority=ca.pem, ticketings://"
+    })
+    void aBadPropertyStopsTheStartup(String property, String cause) {
+        runner.withPropertyValues("ticketing." + property)
+                .run(context -> assertThat(context).getFailure().hasMessageContaining(cause));
+    }
+
+    @Test
+    void eachBeanNeedsItsFramework() {
+        runner.run(
+                context ->
+                        assertThat(context)
+                                .hasSingleBean(TicketingLockProvider.class)
+                                .hasSingleBean(TicketingLockRegistry.class));
+        runner.withClassLoader(
+                        new FilteredClassLoader(
+                                "net.javacrumbs",
+                                "io.micrometer",
+                                "org.springframework.integration",
+                                "org.springframework.boot.health"))
+                .run(
+                        context ->
+                                assertThat(context)
+                                        .hasSingleBean(TicketingClient.class)
+                                        .doesNotHaveBean(TicketingLockProvider.class)
+                                        .doesNotHaveBean(TicketingLockRegistry.class)
+                                        .doesNotHaveBean(TicketingHealthIndicator.class));
+    }
+
+    @Test
+    void theApplicationsOwnBeansWin() {
+        runner.withBean(TicketingClient.class, FakeClient::new)
+                .withBean(LockProvider.class, () -> configuration -> Optional.empty())
+                .withPropertyValues("management.health.ticketing.enabled=false")
+                .run(
+                        context -> {
+                            assertThat(context)
+                                    .hasSingleBean(LockProvider.class)
+                                    .doesNotHaveBean(TicketingHealthIndicator.class);
+                            context.getBean(TicketingLockRegistry.class).obtain("k").lock();
+                            assertThat(context.getBean(FakeClient.class).tickets()).hasSize(1);
+                        });
+    }
+}
