@@ -31,6 +31,7 @@ impl Table {
     }
 
     /// Whether a set has a key outside the prefix. `forbids` has checked the key that was named.
+    #[inline(always)]
     pub(crate) fn is_outside(&self, link: u32, keys: &Names) -> bool {
         let Names::Several(slots) = keys else { return false };
         let prefix = self.links[link].prefix();

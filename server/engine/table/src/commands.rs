@@ -63,15 +63,7 @@ impl Table {
                 continue;
             }
             self.requests += commands.len();
-            let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
-            for command in commands {
-                if is_restricted && self.forbids(link, command, &batch.data) {
-                    continue;
-                }
-                if !self.execute(link, command, &batch.data, now) {
-                    break;
-                }
-            }
+            self.execute_run(link, commands, &batch.data, now);
         }
         self.spare.run_links = links;
         self.tidy_deadlines();
@@ -107,8 +99,34 @@ impl Table {
         links
     }
 
+    #[inline(never)]
+    fn execute_run(&mut self, link: u32, commands: &[Command], data: &[u8], now: u64) {
+        let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
+        for command in commands {
+            if is_restricted && self.forbids(link, command, data) {
+                continue;
+            }
+            let key = command.tail(data);
+            match command.op {
+                wire::ACQUIRE if !self.is_behind => {
+                    let Err(slot) = self.acquire_plain(link, command, key, now) else { continue };
+                    if !self.acquire_one(link, command, key, slot, now) {
+                        return;
+                    }
+                }
+                wire::RELEASE if !self.is_behind => {
+                    let Err(slot) = self.release_plain(link, command, key, now) else { continue };
+                    self.release(link, command.request_id, command.word, slot, now);
+                }
+                _ if self.execute(link, command, data, now) => {}
+                _ => return,
+            }
+        }
+    }
+
     /// Execute one command. Return false if the remaining commands in the same `Run` must be
     /// skipped.
+    #[inline(never)]
     fn execute(&mut self, link: u32, command: &Command, data: &[u8], now: u64) -> bool {
         let Command { op, request_id, word, .. } = *command;
         let tail = command.tail(data);
@@ -116,7 +134,7 @@ impl Table {
             self.end_overdue_for(link, command, data, now);
         }
         match op {
-            wire::ACQUIRE => return self.acquire_one(link, request_id, word, tail, now),
+            wire::ACQUIRE => return self.acquire_one(link, command, tail, self.keys.find(tail), now),
             wire::ACQUIRE_SET => {
                 let named = self.named(tail);
                 return self.acquire(link, request_id, word, &named, 1, now);
@@ -127,7 +145,7 @@ impl Table {
                 return self.acquire(link, request_id, word, &named, wire::u16_at(tail, 0), now);
             }
             wire::INSPECT => self.inspect(link, request_id, tail, now),
-            wire::RELEASE => self.release(link, request_id, word, tail, now),
+            wire::RELEASE => self.release(link, request_id, word, self.keys.find(tail), now),
             wire::EXTEND => return self.extend(link, request_id, word, tail, now),
             wire::CANCEL => self.cancel(link, request_id, word, tail, now),
             wire::RELEASE_KEYS => {
@@ -184,30 +202,9 @@ impl Table {
 
     // Acquire
 
-    /// Acquire a single key. The common case (a free key with no waiters) needs only one lookup.
-    fn acquire_one(&mut self, link: u32, request_id: u64, word: u64, key: &[u8], now: u64) -> bool {
-        let lease_ms = word as u32;
-        let hash = self.keys.hash(key);
-        let slot = self.keys.find_hashed(hash, key);
-        if slot == NONE
-            && self.grace_until.is_none()
-            && lease_ms > 0
-            && u64::from(lease_ms) <= self.limits.max_lease_ms().min(u64::from(LEASE_MS_MAX))
-            && (self.held_keys as u64) < self.limits.held_keys()
-        {
-            let slot = self.keys.add(hash, key, NONE);
-            self.take(link, Names::One(slot), request_id, lease_ms, Op::Acquire, now);
-            return true;
-        }
-        self.acquire(link, request_id, word, &Named::one(key, slot), 1, now)
-    }
-
-    #[inline(always)]
-    fn take(&mut self, link: u32, keys: Names, request_id: u64, lease_ms: u32, op: Op, now: u64) {
-        let client = self.links[link].client;
-        let token = self.hold(keys, client, request_id, lease_ms, now);
-        wire::granted(&mut self.links[link].out, request_id, token, 0);
-        self.counts.count(op, Answer::Granted);
+    #[inline(never)]
+    fn acquire_one(&mut self, link: u32, command: &Command, key: &[u8], slot: u32, now: u64) -> bool {
+        self.acquire(link, command.request_id, command.word, &Named::one(key, slot), 1, now)
     }
 
     #[inline(always)]
@@ -243,7 +240,9 @@ impl Table {
             self.overloaded(link, op, request_id, "held_keys", self.limits.held_keys());
         } else if is_free {
             let keys = self.names(named, limit);
-            self.take(link, keys, request_id, lease_ms, op, now);
+            let token = self.hold(keys, client, request_id, lease_ms, now);
+            wire::granted(&mut self.links[link].out, request_id, token, 0);
+            self.counts.count(op, Answer::Granted);
         } else if wait_ms == 0 {
             self.answer(link, wire::TIMED_OUT, request_id, op, Answer::TimedOut);
         } else if let Some((resource, most)) = self.reached_limit(named, same_id) {
@@ -300,28 +299,15 @@ impl Table {
 
     // Release, extend and cancel
 
-    fn release(&mut self, link: u32, request_id: u64, token: u64, key: &[u8], now: u64) {
-        let hash = self.keys.hash(key);
-        let slot = self.keys.find_hashed(hash, key);
+    #[inline(never)]
+    fn release(&mut self, link: u32, request_id: u64, token: u64, slot: u32, now: u64) {
         let ticket = self.held(slot, token);
         if ticket == NONE {
-            return self.answer(link, wire::NOT_HELD, request_id, Op::Release, Answer::NotHeld);
-        }
-        let held = &self.tickets[ticket];
-        if self.is_outside(link, &held.keys) {
-            return self.forbid(link, Op::Release, request_id);
-        }
-        let is_alone = matches!(held.keys, Names::One(_)) && self.keys[slot].queue == NONE;
-        let is_its_own = held.client == self.links[link].client;
-        self.answer(link, wire::RELEASED, request_id, Op::Release, Answer::Released);
-        if is_alone && is_its_own && !self.is_behind {
-            // Releasing a key that has no waiters doesn't count towards the work budget. This
-            // matches the Python implementation.
-            let work = self.work;
-            self.end(ticket, End::Released, now);
-            self.keys.remove(hash, slot);
-            self.work = work;
+            self.answer(link, wire::NOT_HELD, request_id, Op::Release, Answer::NotHeld);
+        } else if self.is_outside(link, &self.tickets[ticket].keys) {
+            self.forbid(link, Op::Release, request_id);
         } else {
+            self.answer(link, wire::RELEASED, request_id, Op::Release, Answer::Released);
             self.end_by(link, ticket, now, Vec::new());
         }
     }

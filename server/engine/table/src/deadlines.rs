@@ -50,6 +50,7 @@ impl Deadlines {
         Deadlines { newest: Heap::new(), older: VecDeque::new(), floor_ns: 0 }
     }
 
+    #[inline(always)]
     pub fn add(&mut self, due_ns: u64, order: u64, item: u32) {
         if self.newest.len() == HEAP_ENTRIES {
             self.older.push_back(take(&mut self.newest));

@@ -1,6 +1,6 @@
 //! A hash table that grows and shrinks in small steps.
 
-use hashbrown::HashTable;
+use hashbrown::hash_table::{Entry, HashTable};
 
 /// The number of shards. They are resized one at a time, because resizing a single table with a
 /// million items would stall all clients.
@@ -25,6 +25,7 @@ impl<T> Index<T> {
         Index { shards: std::array::from_fn(|_| HashTable::with_capacity(capacity)) }
     }
 
+    #[inline(always)]
     pub fn find(&self, hash: u64, matches: impl Fn(&T) -> bool) -> Option<&T> {
         self.shards[shard(hash)].find(hash, matches)
     }
@@ -38,11 +39,32 @@ impl<T> Index<T> {
         self.shards[shard(hash)].insert_unique(hash, item, hash_of);
     }
 
+    /// Return an item's entry, so that adding a missing item needs no second lookup.
+    #[inline(always)]
+    pub fn entry(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) -> Entry<'_, T> {
+        self.shards[shard(hash)].entry(hash, matches, hash_of)
+    }
+
     /// Remove an item, and return whether it was in the index.
     #[inline(always)]
     pub fn remove(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) -> bool {
+        self.remove_if(hash, matches, |_| true, hash_of)
+    }
+
+    /// Find an item, and remove it if `decide` returns true. Return whether it was removed.
+    #[inline(always)]
+    pub fn remove_if(
+        &mut self,
+        hash: u64,
+        matches: impl Fn(&T) -> bool,
+        decide: impl FnOnce(&T) -> bool,
+        hash_of: impl Fn(&T) -> u64,
+    ) -> bool {
         let shard = &mut self.shards[shard(hash)];
         let Ok(entry) = shard.find_entry(hash, matches) else { return false };
+        if !decide(entry.get()) {
+            return false;
+        }
         entry.remove();
         if shard.capacity() * size_of::<T>() > SMALL_BYTES && shard.len() < shard.capacity() / 8 {
             shard.shrink_to(2 * shard.len(), hash_of);

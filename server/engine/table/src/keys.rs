@@ -1,7 +1,10 @@
 //! The keys that are held or have waiters. Each key has a slot, which tickets and waiters refer to
 //! by number.
 
+use std::hash::{BuildHasher, Hasher};
+
 use ahash::RandomState;
+use hashbrown::hash_table::Entry;
 
 use crate::index::Index;
 use crate::slab::{Slab, NONE};
@@ -23,6 +26,7 @@ impl Key {
 
     /// Overwrite this key in place. This is faster than constructing a new `Key` and moving it
     /// here.
+    #[inline(always)]
     fn set(&mut self, bytes: &[u8]) {
         match self {
             Key::Short(length, short) if bytes.len() <= SHORT_BYTES => {
@@ -101,6 +105,14 @@ pub struct Keys {
     hasher: RandomState,
 }
 
+#[inline(always)]
+fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
+    // `hash_one` would add the length, which `write` already includes.
+    let mut state = hasher.build_hasher();
+    state.write(key);
+    state.finish()
+}
+
 impl Keys {
     pub fn new() -> Self {
         Keys { slots: Slab::new(), index: Index::new(SHARD_ROOM), hasher: RandomState::new() }
@@ -111,49 +123,64 @@ impl Keys {
         self.slots.len()
     }
 
-    pub fn hash(&self, key: &[u8]) -> u64 {
-        self.hasher.hash_one(key)
-    }
-
     /// Return a key's slot number, or `NONE`.
     pub fn find(&self, key: &[u8]) -> u32 {
-        self.find_hashed(self.hash(key), key)
-    }
-
-    pub fn find_hashed(&self, hash: u64, key: &[u8]) -> u32 {
-        self.index.find(hash, |&slot| self.slots[slot].key.bytes() == key).copied().unwrap_or(NONE)
-    }
-
-    /// Add a key that has no slot yet.
-    pub fn add(&mut self, hash: u64, key: &[u8], ticket: u32) -> u32 {
-        let number = self.slots.add(Slot { key: Key::EMPTY, ticket, queue: NONE });
-        self.slots[number].key.set(key);
-        let (slots, hasher) = (&self.slots, &self.hasher);
-        self.index.add(hash, number, |&slot| hasher.hash_one(slots[slot].key.bytes()));
-        number
+        let found = self.index.find(hash(&self.hasher, key), |&slot| self.slots[slot].key.bytes() == key);
+        found.copied().unwrap_or(NONE)
     }
 
     pub fn find_or_add(&mut self, key: &[u8]) -> u32 {
-        let hash = self.hash(key);
-        match self.find_hashed(hash, key) {
-            NONE => self.add(hash, key, NONE),
-            slot => slot,
+        self.add(key, |_| NONE).unwrap_or_else(|slot| slot)
+    }
+
+    /// Add a key, and return its new slot. `hold` gets the slot's number, and returns its ticket.
+    /// If the key has a slot already, return that as the error.
+    #[inline(always)]
+    pub fn add(&mut self, key: &[u8], hold: impl FnOnce(u32) -> u32) -> Result<u32, u32> {
+        let Keys { slots, index, hasher } = self;
+        let hash_of = |&slot: &u32| hash(hasher, slots[slot].key.bytes());
+        match index.entry(hash(hasher, key), |&slot| slots[slot].key.bytes() == key, hash_of) {
+            Entry::Occupied(entry) => Err(*entry.get()),
+            Entry::Vacant(entry) => {
+                let number = slots.add(Slot { key: Key::EMPTY, ticket: NONE, queue: NONE });
+                entry.insert(number);
+                let slot = &mut slots[number];
+                slot.key.set(key);
+                slot.ticket = hold(number);
+                Ok(number)
+            }
+        }
+    }
+
+    /// Remove a key if `decide` returns true for its slot. Otherwise, return the key's slot number
+    /// or `NONE` as the error.
+    #[inline(always)]
+    pub fn remove_if(&mut self, key: &[u8], decide: impl FnOnce(&Slot) -> bool) -> Result<Slot, u32> {
+        let (Keys { slots, index, hasher }, mut number) = (self, NONE);
+        let is_removed = index.remove_if(
+            hash(hasher, key),
+            |&slot| slots[slot].key.bytes() == key,
+            |&slot| {
+                number = slot;
+                decide(&slots[slot])
+            },
+            |&slot| hash(hasher, slots[slot].key.bytes()),
+        );
+        if is_removed {
+            Ok(slots.remove(number))
+        } else {
+            Err(number)
         }
     }
 
     /// Remove a slot if its key has no holder and no waiters.
     pub fn settle(&mut self, number: u32) {
-        let Some(slot) = self.slots.get(number) else { return };
-        if slot.ticket == NONE && slot.queue == NONE {
-            self.remove(self.hash(slot.key.bytes()), number);
+        let Keys { slots, index, hasher } = self;
+        if slots.get(number).is_some_and(|slot| slot.ticket == NONE && slot.queue == NONE) {
+            let hash_of = |&slot: &u32| hash(hasher, slots[slot].key.bytes());
+            index.remove(hash_of(&number), |&other| other == number, hash_of);
+            slots.remove(number);
         }
-    }
-
-    /// Remove a slot that has neither a ticket nor a queue.
-    pub fn remove(&mut self, hash: u64, number: u32) {
-        let (slots, hasher) = (&self.slots, &self.hasher);
-        self.index.remove(hash, |&other| other == number, |&slot| hasher.hash_one(slots[slot].key.bytes()));
-        self.slots.remove(number);
     }
 
     pub fn get(&self, number: u32) -> Option<&Slot> {

@@ -20,6 +20,7 @@ mod index;
 mod inspect;
 pub mod keys;
 pub mod ordered;
+mod plain;
 pub mod queues;
 pub mod sharing;
 pub mod slab;

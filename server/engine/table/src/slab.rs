@@ -144,12 +144,14 @@ impl<T> Slab<T> {
 impl<T> Index<u32> for Slab<T> {
     type Output = T;
 
+    #[inline(always)]
     fn index(&self, number: u32) -> &T {
         self.get(number).expect("no item has this number")
     }
 }
 
 impl<T> IndexMut<u32> for Slab<T> {
+    #[inline(always)]
     fn index_mut(&mut self, number: u32) -> &mut T {
         let chunk = &mut self.chunks[(number >> CHUNK_BITS) as usize];
         match &mut chunk.entries[number as usize & (CHUNK - 1)] {
