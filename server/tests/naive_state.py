@@ -193,7 +193,7 @@ class NaiveState:
         self.hand_on(ticket.keys, now)
 
     def touch(self, keys: tuple[bytes, ...], own: NaiveTicket | None, now: int) -> None:
-        """Remove a request's own shared ticket and its keys' oldest tickets if they have expired."""
+        """Remove a request's own shared ticket and its keys' oldest tickets if they are over."""
         if not self.is_behind:
             return
         if own is not None and own.limit > 1 and self.lease_end(own) <= now:

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from struct import pack, unpack_from
 from typing import TypeVar
 
-import grant_rules
 from naive_state import MS, NaiveTicket, NaiveWaiter
 from naive_table import NaiveTable
 from ticketing_server.protocol.commands import (
@@ -68,9 +67,10 @@ def read_holders(data: bytes) -> list[tuple[object, ...]]:
 def read_replies(data: bytes) -> list[tuple[object, ...]]:
     """Decode the table's output for one connection into the naive table's reply format."""
     replies: list[tuple[object, ...]] = []
-    while data:
-        op, length = data[0], data[1] << 8 | data[2]
-        body, data = data[3 : 3 + length], data[3 + length :]
+    at = 0
+    while at < len(data):
+        op, length = data[at], data[at + 1] << 8 | data[at + 2]
+        body, at = data[at + 3 : at + 3 + length], at + 3 + length
         assert len(body) == length
         name, request_id = chr(op), number_of(body[:8])
         if name == "A":
@@ -218,6 +218,10 @@ class TablePair:
 
     # Applying batches, changing terms and reloading tables
 
+    def apply(self, now: int) -> None:
+        for side in self.sides:
+            side.table.apply(now, [(self.link(side, name), sent) for name, sent in self.runs])
+
     def end_turn(self, now: int) -> None:
         wake_at = self.table.wake_at()
         if next_due := self.naive.due():
@@ -225,11 +229,7 @@ class TablePair:
         if self.naive.look_below or self.naive.pending:
             assert wake_at <= self.now
         self.now = now
-        before = grant_rules.see(self.table)
-        for side in self.sides:
-            side.table.apply(now, [(self.link(side, name), sent) for name, sent in self.runs])
-        is_in_doubt = any(step[0] == "acquire" for step in self.steps)
-        grant_rules.check_turn(before, self.table, now, is_in_doubt=is_in_doubt)
+        self.apply(now)
         self.naive.advance(now)
         for name, *arguments in self.steps:
             timed = () if name == "connect" else (now,)

@@ -14,11 +14,15 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from grant_rules import FORGOTTEN, OVERTAKEN, TOO_MANY
 from test_lock_table_model import run_randomly
+from test_lock_table_model_sharing import run_sharing
 from ticketing_server.table.deadlines import Deadlines
 from ticketing_server.table.python.expiry import TimedTable
+from ticketing_server.table.python.holders import Holders
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.queues import Queue
+from ticketing_server.table.python.sharing import SharingTable
 from ticketing_server.table.python.tokens import Tokens
 from ticketing_server.table.python.waiters import QueueingTable
 
@@ -202,6 +206,76 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
 ]
 
+ANY_CHECK = ""
+SHARING_BUGS: list[tuple[str, Callable[..., Any], str, str, str]] = [
+    (
+        "a semaphore admits one more",
+        Holders.admit,
+        "count < smallest",
+        "count <= smallest",
+        TOO_MANY,
+    ),
+    (
+        "a reader ignores the limits of the holders",
+        Holders.admit,
+        "min(limit, self._limits[0])",
+        "limit",
+        TOO_MANY,
+    ),
+    ("a new reader passes a waiter", SharingTable._admits, "not slot.attached and ", "", OVERTAKEN),
+    (
+        "a reader that comes back passes a waiter",
+        QueueingTable._can_be_granted,
+        "queue.first() is not waiter",
+        "queue.first() is not waiter and waiter.limit == 1",
+        OVERTAKEN,
+    ),
+    (
+        "readers go one at a time",
+        QueueingTable._grant,
+        "limit > 1 and is_first",
+        "False",
+        FORGOTTEN,
+    ),
+    (
+        "the readers that a step leaves are forgotten",
+        QueueingTable._grant_further,
+        "self.pending[key] = None",
+        "pass",
+        FORGOTTEN,
+    ),
+    ("pending keys don't wake the table", TimedTable.wake_at, " or self.pending", "", FORGOTTEN),
+    (
+        "a semaphore is handed on only when it is empty",
+        QueueingTable._hand_on,
+        "slot.holder.__class__ is not tuple",
+        "slot.holder is None",
+        FORGOTTEN,
+    ),
+    (
+        "a shared lease that is over can be extended until it is ended",
+        LockTable._end_overdue_for,
+        "self._lease_over(own, now)",
+        "pass",
+        ANY_CHECK,
+    ),
+    (
+        "a cancel reaches outside the prefix",
+        LockTable._cancel,
+        "if link.prefix and",
+        "if False and",
+        ANY_CHECK,
+    ),
+    (
+        "a release reaches outside the prefix",
+        LockTable._release,
+        "if link.prefix and",
+        "if False and",
+        ANY_CHECK,
+    ),
+]
+"""Each bug has the message of the check in `grant_rules` that must find it."""
+
 
 def seed(monkeypatch: pytest.MonkeyPatch, method: Callable[..., Any], find: str, new: str) -> None:
     """Patch a method by replacing `find` with `new` in its source."""
@@ -226,4 +300,22 @@ def test_the_model_finds_it(
             run_randomly(number)
         except (AssertionError, AttributeError, KeyError, struct.error):
             return
+    pytest.fail(f"not found in {SEEDS_MAX} runs")
+
+
+@pytest.mark.parametrize(
+    ("method", "find", "new", "message"),
+    [bug[1:] for bug in SHARING_BUGS],
+    ids=[bug[0] for bug in SHARING_BUGS],
+)
+def test_the_sharing_model_finds_it(
+    monkeypatch: pytest.MonkeyPatch, method: Callable[..., Any], find: str, new: str, message: str
+) -> None:
+    seed(monkeypatch, method, find, new)
+    for number in range(SEEDS_MAX):
+        try:
+            run_sharing(number)
+        except AssertionError as error:
+            if message in str(error):
+                return
     pytest.fail(f"not found in {SEEDS_MAX} runs")

@@ -7,13 +7,15 @@ REQ-INSPECT-COUNTS, REQ-INSPECT-LABEL, REQ-INSPECT-PAUSED, REQ-ACCESS-PREFIX and
 from __future__ import annotations
 
 from random import Random
+from struct import pack
 
+import grant_rules
 import pytest
 from naive_state import READER
 from naive_table import FOREVER
 from table_pair import DEFAULT_GRANTS, VERSION_3_CLIENT, u64
 from test_lock_table_model import KEYS, Tables, feed_randomly
-from ticketing_server.protocol.wire import INSPECT
+from ticketing_server.protocol.wire import CANCEL, EXTEND, INSPECT, RELEASE
 
 MIXES = ((1, 2, 2, 3, READER, READER), (1, *[READER] * 5), (2, 3, 3, 5))
 GRANTS = ((2, 3), (1, 1), (3, 2), DEFAULT_GRANTS)
@@ -30,6 +32,8 @@ class SharingTables(Tables):
         super().__init__()
         self.draw = Random(f"sharing {seed}")
         self.mix = MIXES[seed % len(MIXES)]
+        self.prefixes = [b"", b"a"]
+        """The prefixes from which each connection of `RESTRICTED_CLIENT` gets one."""
         self.grants = GRANTS[seed % len(GRANTS)]
 
     @property
@@ -43,9 +47,14 @@ class SharingTables(Tables):
     def label_and_prefix(self, name: str, client: int) -> tuple[bytes, bytes]:
         if not self.may_share:
             return b"", b""
-        # The client is restricted only sometimes, so that it can own sets outside its prefix.
-        is_restricted = client == RESTRICTED_CLIENT and self.draw.random() < 0.5
-        return f"é {name}".encode(), b"a" if is_restricted else b""
+        prefix = self.draw.choice(self.prefixes) if client == RESTRICTED_CLIENT else b""
+        return f"é {name}".encode(), prefix
+
+    def apply(self, now: int) -> None:
+        before = grant_rules.see(self.table)
+        super().apply(now)
+        is_in_doubt = any(step[0] == "acquire" for step in self.steps)
+        grant_rules.check_turn(before, self.table, now, is_in_doubt=is_in_doubt)
 
     def do_more(self) -> None:
         draw = self.draw
@@ -65,7 +74,31 @@ class SharingTables(Tables):
                 self.come_back(pick=draw.randrange(1024), wait_ms=FOREVER, lease_ms=100)
         elif what < 0.24:
             self.settle()
+        elif what < 0.27 and RESTRICTED_CLIENT in self.present:
+            self.reach_for_a_set()
         self.all_is_equal()
+
+    def reach_for_a_set(self) -> None:
+        """Name a set by a key inside the prefix, after asking for it without a prefix."""
+        client, key = RESTRICTED_CLIENT, KEYS[0]
+        keys = [key, self.draw.choice(KEYS[1:])]
+        self.acquire(client=client, keys=keys, wait_ms=FOREVER, lease_ms=100)
+        acquire_id = self.next_request
+        self.end_turn(self.now)
+        self.prefixes.pop(0)
+        self.take_over(client=client)
+        self.prefixes.insert(0, b"")
+        name, request_id = self.request(client)
+        ticket = self.naive.holder(key)
+        token, head = ticket.token if ticket else 0, (name, client, request_id)
+        op, operand, tail, step = self.draw.choice(
+            (
+                (CANCEL, acquire_id, key, ("cancel", *head, acquire_id, key)),
+                (RELEASE, token, key, ("release", *head, token, key)),
+                (EXTEND, token, pack(">I", 100) + key, ("extend", *head, token, 100, key)),
+            )
+        )
+        self.add(name, (op, u64(request_id), u64(operand), tail), *step)
 
     def settle(self) -> None:
         """Check that the table finishes its deferred work without any further request."""

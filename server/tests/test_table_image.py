@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import fields, replace
 from struct import pack
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from ticketing_server.protocol.commands import CONNECT_COMMAND
 from ticketing_server.protocol.limits import Limits, Term
-from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_SET, Command
+from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_LIMITED, ACQUIRE_SET, Command
 from ticketing_server.table.link import Link
+from ticketing_server.table.python import waiters
 from ticketing_server.table.python.image import dump, load, pieces
 from ticketing_server.table.python.lock_table import LockTable
 
@@ -44,6 +47,34 @@ def full_table() -> LockTable:
     return table
 
 
+def sharing_table() -> LockTable:
+    """Return a table of version 2, with shared tickets, a waiting reader and a pending key."""
+    table = LockTable(1)
+    table.begin_term(Term(1, Limits(), table_version=2), T0)
+    link = Link(1, 7, b"client01", label="é".encode(), prefix=b"k")
+    operand = pack(">II", FOREVER, 9_000)
+    sharers = [
+        (ACQUIRE_LIMITED, number.to_bytes(8, "big"), operand, pack(">H", limit) + b"k")
+        for number, limit in ((2, 3), (3, 0xFFFF), (6, 0xFFFF))
+    ]
+    table.apply(T0, [(link, [CONNECT_COMMAND, acquire(1, b"k"), *sharers])])
+    with patch.object(waiters, "GRANTS_PER_STEP", 2):
+        table.apply(T0 + 9_000 * MS, [(link, [acquire(7, b"k", b"kk")])])
+    return table
+
+
+IMAGES = [dump(full_table()), dump(sharing_table())]
+EACH_IMAGE = pytest.mark.parametrize("image", IMAGES, ids=["version 1", "version 2"])
+
+
+def test_round_trip_of_version_2() -> None:
+    loaded = load(IMAGES[1])
+    assert dump(loaded) == IMAGES[1]
+    assert (loaded.shared_tickets, loaded.attached, list(loaded.pending)) == (2, 2, [b"k"])
+    assert (loaded.connections[7].label, loaded.connections[7].prefix) == ("é".encode(), b"k")
+    assert loaded.wake_at() == 0
+
+
 def test_round_trip() -> None:
     table = full_table()
     image = dump(table)
@@ -73,8 +104,8 @@ def test_an_image_is_of_the_table_as_it_was_when_it_was_begun() -> None:
     assert max(map(len, rest)) < 50_000
 
 
-def test_every_cut_is_refused() -> None:
-    image = dump(full_table())
+@EACH_IMAGE
+def test_every_cut_is_refused(image: bytes) -> None:
     for end in range(len(image)):
         with pytest.raises(ValueError, match="image of a lock table: "):
             load(image[:end])
@@ -139,7 +170,7 @@ def test_damage_is_refused_or_gives_another_canonical_image(data: st.DataObject)
 
     If the data loads without a ValueError, serialising the table must produce the same bytes.
     """
-    image = bytearray(IMAGE)
+    image = bytearray(data.draw(st.sampled_from(IMAGES)))
     for _ in range(data.draw(st.integers(1, 2))):
         at = data.draw(st.integers(0, len(image) - 1))
         image[at] = data.draw(st.one_of(st.sampled_from((0, 1, 2, 255)), st.integers(0, 255)))
@@ -150,19 +181,24 @@ def test_damage_is_refused_or_gives_another_canonical_image(data: st.DataObject)
     assert dump(loaded) == image
 
 
-def test_every_byte_counts() -> None:
+@EACH_IMAGE
+def test_every_byte_counts(image: bytes) -> None:
     """Flip each bit of a serialised table in turn, and try to load the result.
 
     Either loading must fail, or serialising the loaded table must reproduce the modified bytes.
     """
-    for at in range(len(IMAGE) * 8):
-        image = bytearray(IMAGE)
-        image[at // 8] ^= 1 << at % 8
+    for damaged in with_one_bit_flipped(image):
         try:
-            loaded = load(bytes(image))
+            loaded = load(damaged)
         except ValueError:
             continue
-        assert dump(loaded) == image
+        assert dump(loaded) == damaged
+
+
+def with_one_bit_flipped(image: bytes) -> Iterator[bytes]:
+    for at, byte in enumerate(image):
+        for bit in range(8):
+            yield image[:at] + bytes((byte ^ 1 << bit,)) + image[at + 1 :]
 
 
 def test_a_large_table_takes_a_small_multiple_of_its_bytes() -> None:
@@ -182,6 +218,3 @@ def test_a_large_table_takes_a_small_multiple_of_its_bytes() -> None:
     loaded = load(image)
     assert dump(loaded) == image
     assert (loaded.tickets, loaded.attached) == (len(keys), len(keys))
-
-
-IMAGE = dump(full_table())

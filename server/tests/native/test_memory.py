@@ -50,7 +50,7 @@ class Client:
         self.table = CompiledTable(1)
         self.table.configure(Limits(), 0)
         self.inbox = self.table.inbox()
-        self.inbox.connect(Link(0, 1, b"a client"))
+        self.inbox.connect(Link(0, 1, b"a client", protocol=5))
         self.now = 0
 
     def send(self, *frames: bytes) -> None:
@@ -94,7 +94,7 @@ def test_a_timeout_that_is_withdrawn_takes_no_memory() -> None:
     assert after - before < (with_timeouts - before) / 10
 
 
-@pytest.mark.parametrize("what", ["tickets", "waiters"])
+@pytest.mark.parametrize("what", ["tickets", "waiters", "readers"])
 def test_what_has_ended_takes_no_memory(what: str) -> None:
     """Memory is freed when tickets and waiters are removed.
 
@@ -102,14 +102,19 @@ def test_what_has_ended_takes_no_memory(what: str) -> None:
     """
 
     def key_of(number: int) -> bytes:
-        return b"%d" % number if what == "tickets" else b"a key"
+        return {"tickets": b"%d" % number, "waiters": b"a key", "readers": b"shared"}[what]
+
+    def request(number: int) -> bytes:
+        if what == "readers":
+            return frame(wire.ACQUIRE_LIMITED, number, pack(">II", 0, 60_000), b"\xff\xffshared")
+        return acquire(number, key_of(number), FOREVER)
 
     client = Client()
     client.send(acquire(0, b"a key"))
     before = used_bytes()
     turns = [range(begin, begin + 1_000) for begin in range(1, ITEMS, 1_000)]
     for turn in turns:
-        client.send(*(acquire(number, key_of(number), FOREVER) for number in turn))
+        client.send(*map(request, turn))
     assert client.table.counts().tickets + client.table.counts().attached == ITEMS + 1
     full = used_bytes()
     for turn in turns:

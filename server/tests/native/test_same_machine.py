@@ -19,6 +19,7 @@ from weakref import ref
 import pytest
 from table_pair import encoded
 from table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
+from test_table_image import IMAGES, with_one_bit_flipped
 from ticketing_server.cluster.entries import encode_noop
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
@@ -211,6 +212,17 @@ def test_both_keep_a_long_queue_in_order() -> None:
         pair.compare_reports()
         pair.add(encode([detach(link)]))
     assert pair.python.table.counts().attached + pair.python.table.counts().held_back > 40
+
+
+def test_both_refuse_the_same_damaged_images() -> None:
+    def loaded(table_type: type[Table], image: bytes) -> bytes | None:
+        try:
+            return b"".join(table_type.load(image).pieces())
+        except ValueError:
+            return None
+
+    for image in with_one_bit_flipped(IMAGES[1]):
+        assert loaded(PythonTable, image) == loaded(CompiledTable, image)
 
 
 def random_bytes(draw: Random) -> bytes:
