@@ -1,0 +1,7 @@
+class ActiveReportJob < ActiveJob::Base
+  sidekiq_options ticketing: { key: "reports", limit: 3 }
+
+  def perform
+    Report.build(token: Lock.ticket.token)
+  end
+end

@@ -1,0 +1,14 @@
+require "rails"
+require "active_job/railtie"
+require "sidekiq/api"
+require "sidekiq/rails"
+require "ticketing"
+
+# The smallest Rails application that can run the recipe. integrations/tests/test_sidekiq.py starts it.
+class Reports < Rails::Application
+  config.load_defaults Rails::VERSION::STRING.to_f
+  config.root = File.expand_path("..", __dir__)
+  config.eager_load = config.cache_classes = true
+  config.logger = Logger.new($stdout)
+  config.active_job.queue_adapter = :sidekiq
+end
