@@ -97,6 +97,8 @@ nav:
           - docs/frameworks/fastapi.md
           - docs/frameworks/tooz.md
           - gocron: clients/go/gocronlock/README.md
+          - docs/frameworks/sidekiq.md
+          - clients/csharp/aspnetcore/README.md
   - Deploy:
       - docs/deploy.md
       - Install the server: server/README.md

@@ -46,7 +46,10 @@ class Tool:
 
 
 def from_conda(name: str, what_for: str, program: str, package: str, path: str = "") -> Tool:
-    """Return a tool from conda-forge. `path` is its executable, if that isn't `bin/PROGRAM`."""
+    """Return a tool from conda-forge. `package` may name several, separated by spaces.
+
+    `path` is its executable, if that isn't `bin/PROGRAM`.
+    """
     prefix = FOLDER / "conda" / program
     executable = prefix / (path or f"bin/{program}")
     create = ("micromamba", "create", "-y", "-q", "-p", str(prefix))
@@ -54,7 +57,7 @@ def from_conda(name: str, what_for: str, program: str, package: str, path: str =
         f"{name} ({package})",
         what_for,
         program,
-        command=(*create, "--override-channels", "-c", "conda-forge", package),
+        command=(*create, "--override-channels", "-c", "conda-forge", *package.split()),
         needs="micromamba",
         launcher=_launcher(executable),
     )
@@ -110,10 +113,17 @@ TOOLS = (
         "rubocop",
         ("ruby", "ruby-minitest", "ruby-async", "bundler", "rubocop", "yard"),
     ),
+    Tool("Sidekiq", "its recipe", "sidekiq", ("ruby-sidekiq", "ruby-railties", "ruby-activejob")),
     Tool("Java", "the Java client", "javac", ("openjdk-17-jdk-headless",)),
     Tool("Maven", "tests and package of the Java client", "mvn", ("maven",)),
     Tool("GnuPG", "signing of the Java packages", "gpg-agent", ("gnupg",)),
-    from_conda(".NET SDK", "the C# client", "dotnet", "dotnet-sdk=8", "lib/dotnet/dotnet"),
+    from_conda(
+        ".NET SDK",
+        "the C# client and ASP.NET Core",
+        "dotnet",
+        "dotnet-sdk=8 dotnet-aspnetcore=8",
+        "lib/dotnet/dotnet",
+    ),
     from_conda(".NET SDK", "the C# client", "dotnet10", "dotnet-sdk=10", "lib/dotnet/dotnet"),
     from_conda("Bun", "the JavaScript client", "bun", "bun=1"),
     from_conda("Deno", "the JavaScript client", "deno", "deno=2"),

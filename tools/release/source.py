@@ -13,7 +13,7 @@ from tools.environments import ROOT
 from tools.release.version import current, tracked
 
 REPOSITORY = "https://github.com/ticketing-project/ticketing"
-_PACKAGED = re.compile(r"(clients/[^/]+|server|server/.+)/(README|CHANGELOG)\.md")
+_PACKAGED = re.compile(r"(clients/.+|server|server/.+)/(README|CHANGELOG)\.md")
 _CODE_OR_LINK = re.compile(
     r"^ *```.*?^ *```|`[^`\n]*`"
     r"""|(?P<before>\]\(|^\[[^\]^\n]+\]: +|\b(?:src|href)=")(?P<target>[^\s)"]+)""",

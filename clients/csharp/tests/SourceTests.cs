@@ -20,7 +20,8 @@ namespace Ticketing.Tests
         [Fact]
         public void LinesAreShortAndClean()
         {
-            foreach (var path in Sources("src", "adapter", "tests", "examples").Where(path => !path.EndsWith("Gen.cs")))
+            var all = Sources("src", "adapter", "tests", "examples", "aspnetcore");
+            foreach (var path in all.Where(path => !path.EndsWith("Gen.cs")))
             {
                 var lines = File.ReadAllLines(path);
                 Assert.InRange(lines.Length, 1, 500);
@@ -38,7 +39,7 @@ namespace Ticketing.Tests
         public void NoAwaitNeedsTheThreadOfTheCaller()
         {
             var awaits = 0;
-            foreach (var path in Sources("src"))
+            foreach (var path in Sources("src", "aspnetcore/src"))
             {
                 var code = Regex.Replace(File.ReadAllText(path), @"//.*", "");
                 foreach (var found in Regex.Matches(code, @"\bawait\b[^;]*;").Select(match => match.Value))

@@ -27,5 +27,6 @@ dotnet build -nologo -v quiet
 
 "$client/build.sh" adapter
 "$client/build.sh" ../../bench/clients/csharp
+"$client/build.sh" aspnetcore/example
 "$client/tests/try-package.sh"
 "$client/tests/run.sh" "$@"

@@ -1,0 +1,82 @@
+namespace Ticketing.AspNetCore;
+
+/// <summary>The client that applications get. It traces acquire calls, and reports a key as held only if a server that
+/// is granting keys says so.</summary>
+internal sealed class HostedClient(ITicketingClient client, Telemetry telemetry) : ITicketingClient
+{
+    public Task<Ticket> AcquireAsync(LockKey key, AcquireOptions? options, CancellationToken token) =>
+        TakeAsync([key], options, () => client.AcquireAsync(key, options, token)!, token)!;
+
+    public Task<Ticket?> TryAcquireAsync(LockKey key, AcquireOptions? options, CancellationToken token) =>
+        TakeAsync([key], options, () => client.TryAcquireAsync(key, options, token), token);
+
+    public Task<Ticket> AcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options, CancellationToken token)
+    {
+        var all = keys?.ToArray() ?? [];
+        return TakeAsync(all, options, () => client.AcquireSetAsync(all, options, token)!, token)!;
+    }
+
+    public Task<Ticket?> TryAcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options, CancellationToken token)
+    {
+        var all = keys?.ToArray() ?? [];
+        return TakeAsync(all, options, () => client.TryAcquireSetAsync(all, options, token), token);
+    }
+
+    public Task<Ticket> AdoptAsync(string reference, AcquireOptions? options, CancellationToken token) =>
+        client.AdoptAsync(reference, options, token);
+
+    public Task<Inspection> InspectAsync(LockKey key, CancellationToken token) => client.InspectAsync(key, token);
+
+    public Task PingAsync(CancellationToken token) => client.PingAsync(token);
+
+    public ValueTask DisposeAsync() => client.DisposeAsync();
+
+    public void Dispose() => client.Dispose();
+
+    private Task<Ticket?> TakeAsync(LockKey[] keys, AcquireOptions? options, Func<Task<Ticket?>> acquire,
+                                    CancellationToken token) => telemetry.TraceAsync(keys, async () =>
+    {
+        try
+        {
+            return await acquire().ConfigureAwait(false) ?? await CheckRefusalAsync(keys, options, token).ConfigureAwait(false);
+        }
+        catch (TicketingException refusal) when (refusal.IsTimeout)
+        {
+            if (await CheckRefusalAsync(keys, options, token).ConfigureAwait(false) is { } ticket)
+                return ticket;
+            throw;
+        }
+    });
+
+    /// <summary>Returns null if someone else has the keys, or a ticket if they turn out to be free.</summary>
+    /// <remarks>A refusal alone proves nothing: a wait also ends while no server can be reached, and a restarted server
+    /// may grant nothing for a while.</remarks>
+    /// <exception cref="TicketingException"><see cref="ErrorKind.Connection"/> in both of these cases.</exception>
+    private async Task<Ticket?> CheckRefusalAsync(LockKey[] keys, AcquireOptions? options, CancellationToken token)
+    {
+        try
+        {
+            var found = await client.InspectAsync(keys[0], token).ConfigureAwait(false);
+            if (found.PausedFor > TimeSpan.Zero)
+            {
+                var seconds = Math.Ceiling(found.PausedFor.TotalSeconds);
+                throw new TicketingException(ErrorKind.Connection, $"the server has paused all grants for {seconds} s");
+            }
+            if (found.HolderCount > 0 && options?.Limit == null && options?.Shared != true)
+                return null;
+        }
+        catch (TicketingException tooOld) when (tooOld.Kind == ErrorKind.InvalidArgument)
+        {
+            // The server can't be inspected, but a try still shows whether it answers.
+        }
+        var once = new AcquireOptions
+        {
+            Lease = options?.Lease,
+            AutoExtend = options?.AutoExtend,
+            Limit = options?.Limit,
+            Shared = options?.Shared ?? false,
+        };
+        var again = keys is [var key] ? client.TryAcquireAsync(key, once, token) : client.TryAcquireSetAsync(keys, once, token);
+        return await again.ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,57 @@
+using System.Text.RegularExpressions;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Options;
+
+namespace Ticketing.AspNetCore;
+
+/// <summary>Reads the settings from the configuration, and validates them.</summary>
+internal sealed class Settings : IValidateOptions<TicketingOptions>
+{
+    private static readonly string[] Durations = ["ReplyTimeout", "Defaults:Lease", "Defaults:WaitTimeout"];
+
+    internal static void Bind(IConfiguration? configuration, TicketingOptions options)
+    {
+        if (configuration == null)
+            return;
+        // Configuration files leave a setting unset by making it empty.
+        var values = configuration.GetSection(TicketingOptions.Name).AsEnumerable(makePathsRelative: true)
+            .Where(one => !string.IsNullOrEmpty(one.Value)).ToDictionary(StringComparer.OrdinalIgnoreCase);
+        if (values.Remove(nameof(options.Url), out var url))
+            options.Url = url;
+        // The binder would read "30" as 30 days.
+        foreach (var key in Durations.Where(key => values.GetValueOrDefault(key)?.Contains(':') == false))
+            throw Invalid($"{key} must be a duration such as 00:00:30 (got \"{values[key]}\")");
+        // Servers show their fingerprint in hexadecimal, but the binder reads only Base64.
+        if (values.GetValueOrDefault("Fingerprint")?.Trim() is { } digits && Regex.IsMatch(digits, "^[0-9a-fA-F]{64}$"))
+            values["Fingerprint"] = Convert.ToBase64String(Convert.FromHexString(digits));
+        try
+        {
+            new ConfigurationBuilder().AddInMemoryCollection(values).Build()
+                .Bind(options.Client, binder => binder.ErrorOnUnknownConfiguration = true);
+        }
+        catch (InvalidOperationException problem)
+        {
+            throw Invalid(problem.Message);
+        }
+    }
+
+    public ValidateOptionsResult Validate(string? name, TicketingOptions options)
+    {
+        if (options.Client.ConnectFor != TimeSpan.Zero)
+            return ValidateOptionsResult.Fail(Explain("remove ConnectFor, because the client connects on first use"));
+        try
+        {
+            new TicketingClient(options.Url, options.Client).Dispose(); // It doesn't connect.
+            return ValidateOptionsResult.Success;
+        }
+        catch (TicketingException problem)
+        {
+            return ValidateOptionsResult.Fail(Explain(problem.Message));
+        }
+    }
+
+    private static string Explain(string problem) => $"the {TicketingOptions.Name} settings are invalid: {problem}";
+
+    private static OptionsValidationException Invalid(string problem) =>
+        new(Options.DefaultName, typeof(TicketingOptions), [Explain(problem)]);
+}

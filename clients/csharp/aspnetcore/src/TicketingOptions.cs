@@ -1,0 +1,16 @@
+namespace Ticketing.AspNetCore;
+
+/// <summary>The settings of <c>AddTicketing</c>.</summary>
+public sealed class TicketingOptions
+{
+    /// <summary>The name of the configuration section, the meter and the activity source.</summary>
+    public const string Name = "Ticketing";
+
+    /// <summary>The servers' URL, from <c>Ticketing:Url</c>. Default: the environment variable <c>TICKETING_URL</c>, or
+    /// else <c>ticketing://127.0.0.1:5225</c>.</summary>
+    public string? Url { get; set; }
+
+    /// <summary>The client's settings, from the rest of the section, such as <c>Ticketing:Secret</c> and
+    /// <c>Ticketing:Defaults:Lease</c>.</summary>
+    public ClientOptions Client { get; } = new();
+}

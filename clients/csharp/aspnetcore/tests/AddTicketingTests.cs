@@ -1,0 +1,143 @@
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using System.Diagnostics.Metrics;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Microsoft.Extensions.Options;
+using Ticketing.AspNetCore;
+using Xunit;
+
+namespace Ticketing.Tests;
+
+/// <summary>Tests the services that AddTicketing registers.</summary>
+public class AddTicketingTests
+{
+    [Fact]
+    public async Task SettingsComeFromTheConfigurationAndThenFromCode()
+    {
+        var fingerprint = new string('a', 64);
+        await using var app = new App(
+            ["url= ticketing://one ", "Secret=", "KeyPrefix=é/", "Name=file", "Defaults:Lease=00:00:05", "Tls:CaFile=",
+             $"Fingerprint={fingerprint}"],
+            services => services.AddTicketing(options => options.Client.Name = "code"));
+        var options = app.Get<IOptions<TicketingOptions>>().Value;
+        Assert.Equal(" ticketing://one ", options.Url);
+        Assert.Equal((null, "é/", "code"), (options.Client.Secret, options.Client.KeyPrefix.ToString(), options.Client.Name));
+        Assert.Equal(TimeSpan.FromSeconds(5), options.Client.Defaults!.Lease);
+        Assert.Equal(Convert.FromHexString(fingerprint), options.Client.Fingerprint!);
+        Assert.Equal(1, app.Get<IOptions<HealthCheckServiceOptions>>().Value.Registrations.Count);
+    }
+
+    [Theory]
+    [InlineData("Url=redis://:hunter2@host", "URL")]
+    [InlineData("Secrte=hunter2", "Secrte")]
+    [InlineData("Defaults:Leese=00:00:05", "Leese")]
+    [InlineData("Defaults:Lease=30", "such as 00:00:30")]
+    [InlineData("ReplyTimeout=10s", "such as 00:00:30")]
+    [InlineData("Defaults:Limit=3", "Defaults can't have Limit")]
+    [InlineData("ReleaseOnClose=maybe", "ReleaseOnClose")]
+    [InlineData("ConnectFor=00:00:05", "first use")]
+    [InlineData("Tls:ServerName=one", "ticketings://")]
+    public async Task WrongSettingsStopTheStart(string setting, string hint)
+    {
+        await using var app = new App([setting]);
+        var wrong = await Assert.ThrowsAsync<OptionsValidationException>(() => app.Host.StartAsync());
+        Assert.Contains(hint, wrong.Message);
+        Assert.DoesNotContain("hunter2", wrong.ToString());
+    }
+
+    [Fact]
+    public async Task WithoutAServerTheAppStartsAndNoKeyCountsAsHeld()
+    {
+        await using var app = new App([$"Url={App.Nowhere}", $"ReplyTimeout={TestServer.Unit}"]);
+        await app.Host.StartAsync();
+        await ExpectUnavailableAsync(app.Client, "no answer");
+        var health = (await app.Get<HealthCheckService>().CheckHealthAsync()).Entries["ticketing"];
+        Assert.Equal(HealthStatus.Unhealthy, health.Status);
+        Assert.Contains("no answer", health.Description);
+        await app.ExpectLogAsync("Warning: ");
+        await app.Host.StopAsync();
+    }
+
+    [Fact]
+    public async Task PausedGrantsDoNotCountAsHeld()
+    {
+        using var server = new TestServer("--restart-grace", "1h");
+        await using var app = new App([$"Url={server.Url}"]);
+        await ExpectUnavailableAsync(app.Client, "paused");
+    }
+
+    [Fact]
+    public async Task AHeldKeyIsReportedAsHeld()
+    {
+        await using var app = new App([$"Url={TestServer.Shared.Url}"]);
+        var pair = new AcquireOptions { Limit = 2 };
+        await using var first = await app.Client.AcquireAsync("held", pair);
+        await using var second = await app.Client.AcquireAsync("held", pair);
+        Assert.Null(await app.Client.TryAcquireAsync("held", pair));
+        Assert.Null(await app.Client.TryAcquireAsync("held", TestServer.Unit));
+        Assert.Null(await app.Client.TryAcquireSetAsync(new[] { "free", "held" }));
+        var brief = new AcquireOptions { WaitTimeout = TestServer.Unit };
+        Assert.Equal(ErrorKind.Timeout,
+                     (await Assert.ThrowsAsync<TicketingException>(() => app.Client.AcquireAsync("held", brief))).Kind);
+        Assert.Equal(HealthStatus.Healthy, (await app.Get<HealthCheckService>().CheckHealthAsync()).Status);
+    }
+
+    [Fact]
+    public async Task CallsAreMeasuredAndTraced()
+    {
+        var seen = new ConcurrentQueue<string>();
+        await using var app = new App([$"Url={TestServer.Shared.Url}"], services =>
+            services.AddTicketing(options => options.Client.OnEvent = what => seen.Enqueue($"own {what.Kind}")));
+        using var meters = new MeterListener { InstrumentPublished = (one, listener) => listener.EnableMeasurementEvents(one) };
+        void Measured<T>(Instrument one, T value, ReadOnlySpan<KeyValuePair<string, object?>> tags, object? state) =>
+            seen.Enqueue($"{one.Meter.Name} {one.Name} {string.Concat(tags.ToArray())}");
+        meters.SetMeasurementEventCallback<double>(Measured);
+        meters.SetMeasurementEventCallback<long>(Measured);
+        meters.Start();
+        using var traces = new ActivityListener
+        {
+            ShouldListenTo = source => source.Name == "Ticketing",
+            Sample = (ref ActivityCreationOptions<ActivityContext> _) => ActivitySamplingResult.AllData,
+            ActivityStopped = one => seen.Enqueue($"{one.OperationName} {one.Status} {string.Concat(one.TagObjects)}"),
+        };
+        ActivitySource.AddActivityListener(traces);
+
+        var ticket = await app.Client.AcquireAsync("traced");
+        await Assert.ThrowsAsync<TicketingException>(() =>
+            app.Client.AcquireAsync("traced", new AcquireOptions { WaitTimeout = TestServer.Unit }));
+        await ticket.ReleaseAsync();
+        await app.Client.AcquireAsync("traced");
+        await app.Client.DisposeAsync();
+        string[] expected =
+        [
+            $"ticketing.acquire Unset [ticketing.key, traced][ticketing.acquired, True][ticketing.token, {ticket.Token}]",
+            "ticketing.acquire Error [ticketing.key, traced][error.type, timeout]",
+            "Ticketing ticketing.client.wait.duration [result, granted]",
+            "Ticketing ticketing.client.wait.duration [result, timed_out]",
+            "Ticketing ticketing.client.hold.duration ",
+            "Ticketing ticketing.client.losses [reason, closed]",
+            "own Granted",
+        ];
+        foreach (var line in expected)
+            await TestServer.EventuallyAsync(line, () => seen.Contains(line));
+    }
+
+    private static async Task ExpectUnavailableAsync(ITicketingClient client, string why)
+    {
+        var brief = new AcquireOptions { WaitTimeout = TestServer.Unit };
+        Func<Task>[] calls =
+        [
+            () => client.TryAcquireAsync("k"),
+            () => client.TryAcquireAsync("k", TestServer.Unit),
+            () => client.TryAcquireSetAsync(new[] { "a", "b" }, TestServer.Unit),
+            () => client.WithTicketAsync("k", (ticket, token) => throw new InvalidOperationException("it ran"), brief),
+        ];
+        foreach (var call in calls)
+        {
+            var problem = await Assert.ThrowsAsync<TicketingException>(call);
+            Assert.Equal(ErrorKind.Connection, problem.Kind);
+            Assert.Contains(why, problem.Message);
+        }
+    }
+}

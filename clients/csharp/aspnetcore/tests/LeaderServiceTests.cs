@@ -1,0 +1,127 @@
+using System.Threading.Channels;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+using Ticketing.AspNetCore;
+using Ticketing.Testing;
+using Xunit;
+
+namespace Ticketing.Tests;
+
+/// <summary>Tests the hosted service that works while it holds a key.</summary>
+public sealed class LeaderServiceTests : IDisposable
+{
+    private readonly FakeServer server = new();
+    private readonly Channel<Ticket> terms = Channel.CreateUnbounded<Ticket>();
+    private Func<CancellationToken, Task> work = token => Task.Delay(Timeout.Infinite, token);
+
+    public void Dispose() => server.Client.Dispose();
+
+    [Theory]
+    [InlineData("cancelled")]
+    [InlineData("returns")]
+    [InlineData("fails")]
+    public async Task AfterALossItWaitsForTheKeyAgain(string ending)
+    {
+        work = async token =>
+        {
+            await Task.Delay(Timeout.Infinite, token).ContinueWith(_ => { });
+            if (ending != "returns")
+                throw ending == "fails" ? new IOException("stale token") : new OperationCanceledException(token);
+        };
+        await using var app = await StartAsync(server.Client);
+        var first = await NextTermAsync();
+        var rival = server.Client.AcquireAsync("leader");
+        server.Lose(first);
+        await TestServer.EventuallyAsync("it waits", async () => (await server.Client.InspectAsync("leader")).WaiterCount == 1);
+        Assert.False(terms.Reader.TryPeek(out _));
+        await (await rival).ReleaseAsync();
+        Assert.True((await NextTermAsync()).Token > first.Token);
+        await app.ExpectLogAsync("Warning: Stopped leading leader");
+        await app.Host.StopAsync();
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task WorkThatEndsReleasesTheKeyAndEndsTheService(bool fails)
+    {
+        work = token => fails ? throw new TicketingException(ErrorKind.Connection, "its own") : Task.CompletedTask;
+        var service = new Service(this, server.Client, "leader", NullLogger.Instance);
+        await service.StartAsync(default).ContinueWith(_ => { });
+        await service.ExecuteTask!.ContinueWith(_ => { }).WaitAsync(TestServer.Patience);
+        Assert.Equal(fails ? "its own" : null, service.ExecuteTask.Exception?.InnerException!.Message);
+        Assert.Equal((1, 0L), (terms.Reader.Count, (await server.Client.InspectAsync("leader")).HolderCount));
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(129)]
+    public async Task AnInvalidKeyEndsTheService(int length)
+    {
+        var service = new Service(this, server.Client, new string('k', length), NullLogger.Instance);
+        var wrong = await Assert.ThrowsAsync<TicketingException>(async () =>
+        {
+            await service.StartAsync(default);
+            await service.ExecuteTask!.WaitAsync(TestServer.Patience);
+        });
+        Assert.Equal(ErrorKind.InvalidArgument, wrong.Kind);
+    }
+
+    [Fact]
+    public async Task StoppingHandsTheKeyOn()
+    {
+        string[] settings = [$"Url={TestServer.Shared.Url}", "Defaults:Lease=01:00:00", "Defaults:WaitTimeout=00:00:00"];
+        await using var first = await StartAsync(null, settings);
+        var ticket = await NextTermAsync();
+        await using var second = await StartAsync(null, settings);
+        await TestServer.EventuallyAsync("one waits", async () => (await first.Client.InspectAsync("leader")).WaiterCount == 1);
+        await first.Host.StopAsync();
+        Assert.True((await NextTermAsync()).Token > ticket.Token);
+        await second.Host.StopAsync();
+        Assert.Empty(first.Lines.Concat(second.Lines).Where(line => line.StartsWith("Error") || line.StartsWith("Critical")));
+    }
+
+    [Fact]
+    public async Task WithoutAServerOrWithAWrongSecretItKeepsWaiting()
+    {
+        await using var alone = await StartAsync(null, $"Url={App.Nowhere}");
+        await using var refused = await StartAsync(null, $"Url={TestServer.Shared.Url}", "Secret=wrong");
+        await alone.ExpectLogAsync("Warning: ");
+        await TestServer.EventuallyAsync("it asks again", () => refused.Lines.Count(line => line.StartsWith("Error: Could")) > 1);
+        foreach (var app in new[] { alone, refused })
+        {
+            Assert.False(app.Get<IHostApplicationLifetime>().ApplicationStopping.IsCancellationRequested);
+            await app.Host.StopAsync().WaitAsync(TestServer.Patience);
+        }
+        Assert.Equal(0, terms.Reader.Count);
+    }
+
+    private Task<Ticket> NextTermAsync() => terms.Reader.ReadAsync().AsTask().WaitAsync(TestServer.Patience);
+
+    private async Task<App> StartAsync(ITicketingClient? fake, params string[] settings)
+    {
+        var app = new App(settings, services =>
+        {
+            if (fake != null)
+                services.AddSingleton(fake);
+            services.AddHostedService(provider => ActivatorUtilities.CreateInstance<Service>(
+                provider, this, "leader", provider.GetRequiredService<ILogger<Service>>()));
+        });
+        await app.Host.StartAsync();
+        return app;
+    }
+
+    private sealed class Service(LeaderServiceTests test, ITicketingClient client, string key, ILogger logger)
+        : LeaderService(client, key, logger)
+    {
+        protected override TimeSpan RetryDelay => TestServer.Unit;
+
+        protected override Task LeadAsync(Ticket ticket, CancellationToken cancellationToken)
+        {
+            test.terms.Writer.TryWrite(ticket);
+            return test.work(cancellationToken);
+        }
+    }
+}
