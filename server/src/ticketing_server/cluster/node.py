@@ -84,6 +84,8 @@ class ClusterNode(Serving):
 
         The node tries to schedule the entry again after the next disk sync or message from a peer.
         """
+        self._no_tick_before_ns = 0
+        """When the previous turn found the next TICK entry to be due, or 0 if it didn't."""
         self._backlog: deque[Entry] = deque()
         """Committed entries that have not been applied yet."""
         self._effects: NodeEffects | None = None
@@ -316,7 +318,9 @@ class ClusterNode(Serving):
     def _wake_at(self, now_ns: int) -> int | None:
         wake_at = self._timers.earliest_ns
         self._tick_waits = False
-        if self._leading and (tick_at := self._tick_at(now_ns)) < wake_at:
+        tick_at = self._tick_at(now_ns) if self._leading else NEVER
+        self._no_tick_before_ns = 0 if tick_at == NEVER else tick_at
+        if tick_at < wake_at:
             self._tick_waits = not self.raft.may_propose
             wake_at = wake_at if self._tick_waits else tick_at
         raft_ns = self.raft.wake_ns()
@@ -402,6 +406,8 @@ class ClusterNode(Serving):
         """Propose the queued requests, and a TICK entry if one is due."""
         if self._queue.size:
             self._proposals.propose(self._queue, self.table, now_ns)
+        if now_ns < self._no_tick_before_ns:
+            return
         if self._tick_at(now_ns) <= now_ns and self.raft.may_propose:
             self._proposals.tick(now_ns)
 
@@ -411,7 +417,7 @@ class ClusterNode(Serving):
     def _tick_at(self, now_ns: int) -> int:
         # Every entry advances the lock table's clock, so queued requests make a TICK unnecessary.
         # On a slow disk, TICK entries would otherwise take every free place in the log.
-        if not self._leading or self._backlog or self._queue:
+        if not self._leading or self._backlog or self._queue.size:
             return NEVER
         return self._proposals.tick_at(self.table.wake_at(), now_ns)
 
