@@ -74,12 +74,18 @@ def test_nothing_new_is_logged_while_a_node_is_old(read_bytes: int) -> None:
 
 
 def test_a_restricted_secret_is_refused_while_a_node_is_old() -> None:
-    """REQ-UPGRADE-RESTRICTED: a follower logs nothing, so it only names the leader."""
+    """REQ-UPGRADE-RESTRICTED: a follower doesn't send it on to a leader that may be old."""
     network = founded(old=(2,))
     restrict(network)
-    code, text = error(network.leader().greet(secret=TEAM))
-    assert (code, "upgraded" in text) == (c.ERROR_FORBIDDEN, True)
-    assert network.leader().followers()[0].welcome(secret=TEAM)[1]["role"] == c.ROLE_FOLLOWER
+    for host in network.hosts:
+        code, text = error(host.greet(secret=TEAM))
+        assert (code, "upgraded" in text) == (c.ERROR_FORBIDDEN, True)
+
+
+def test_a_node_that_does_not_know_the_table_version_admits_a_restricted_secret() -> None:
+    network = Network(3)
+    restrict(network)
+    assert network.hosts[0].welcome(secret=TEAM)[1]["role"] == c.ROLE_UNKNOWN
 
 
 def test_every_node_applies_a_prefix_and_a_new_rule_ends_the_connection() -> None:

@@ -29,6 +29,7 @@ from ticketing_server.cluster.versions import Versions
 from ticketing_server.engine.interface import Output
 from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
+from ticketing_server.protocol.limits import SHARING_VERSION
 from ticketing_server.protocol.session import SessionFactory
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import NOOP, Entry, InstallSnapshot, Message, Snapshot
@@ -386,6 +387,14 @@ class ClusterNode(Serving):
             # clients are notified as soon as a new one is elected.
             return NOBODY
         return LeaderInfo(c.ROLE_FOLLOWER, slot, self.members.address_of(slot, leader))
+
+    def _ignores_prefixes(self) -> bool:
+        if self._leading:
+            return self._term_version < SHARING_VERSION
+        # A follower knows the leader's version as soon as it has the first entry of the term.
+        raft = self.raft
+        is_known = self._leader_info.role == c.ROLE_FOLLOWER and raft.log.last_term == raft.term
+        return is_known and self._versions.of_log(self.replica) < SHARING_VERSION
 
     # The log
 

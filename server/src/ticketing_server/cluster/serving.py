@@ -152,9 +152,6 @@ class Serving(ConnectionEngine):
         commands = [command for command in taken.commands if command[0] not in wire.SHARING_OPS]
         return Taken(b"".join(kept), commands, taken.closing)
 
-    def _ignores_prefixes(self) -> bool:
-        return bool(self._leading) and self._term_version < SHARING_VERSION
-
     def _force_release(self, token: bytes, key: bytes) -> bool:
         if not self._leading or self._is_disk_full:
             return False
