@@ -142,6 +142,13 @@ class Cluster:
         """Start a node after a delay."""
         self.world.schedule.after(_RESTART_NS, "restart", self.start, host)
 
+    def upgrade(self, host: ClusterHost) -> None:
+        """Stop a node, and give it the new release for its next start."""
+        self.world.count("node upgraded")
+        self.releases[host.slot] = TABLE_VERSION
+        if host.is_alive:
+            host.crash(is_power=False)
+
     def stopped(self, host: ClusterHost, reason: str) -> None:
         """Restart a node that has shut itself down.
 
@@ -197,12 +204,20 @@ class Cluster:
             hellos = (one.hello(), other.hello())
             lives = (one.life, other.life)
             if not versions_fit(hellos[0].versions, hellos[1].versions):
-                self.world.count("old node refused")
-                self._break(one, other)
+                self._refuse(one, other)
             elif link is None or link != (lives, hellos):
                 self._links[one.slot, other.slot] = _Link(lives, hellos)
                 one.later(MS, "peer up", self._up, one, hellos[1])
                 other.later(MS, "peer up", self._up, other, hellos[0])
+
+    def _refuse(self, one: ClusterHost, other: ClusterHost) -> None:
+        """Keep an old node from a newer one. After the faults, an operator upgrades it."""
+        self.world.count("old node refused")
+        self._break(one, other)
+        if self.world.is_winding_down:
+            old = min(one, other, key=lambda host: host.node.table_versions)
+            self.upgrade(old)
+            self.restart_later(old)
 
     def _up(self, host: ClusterHost, hello: PeerHello) -> None:
         host.begin_turn()

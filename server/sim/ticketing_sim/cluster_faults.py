@@ -25,7 +25,6 @@ class ClusterFaults(Faults):
 
     def __init__(self, world: World, cluster: Cluster) -> None:
         self.cluster = cluster
-        self._old_replacements: set[ClusterHost] = set()
         super().__init__(world)
 
     def _set_kinds(self) -> None:
@@ -53,9 +52,6 @@ class ClusterFaults(Faults):
             broken = random.sample(cluster.hosts, random.randint(1, spare))
         # Repair all nodes first. The code below then breaks some of them again.
         super().end()
-        for host in cluster.hosts:
-            if host in self._old_replacements:
-                self._upgrade(host)
         for host in broken:
             kind = random.choice(("dead", "slow", "bridged", "unheard"))
             self.world.count(f"stays {kind}")
@@ -151,7 +147,6 @@ class ClusterFaults(Faults):
             host.wipe()
             if self.cluster.began_old and not self.world.is_plain and self.random.random() < 0.5:
                 self.cluster.releases[host.slot] = 1
-                self._old_replacements.add(host)
             self._for(self._some_time(), lambda: self.cluster.start(host))
 
     def damage_disk(self) -> None:
@@ -208,15 +203,8 @@ class ClusterFaults(Faults):
         old = [host for host in cluster.hosts if cluster.releases[host.slot] < TABLE_VERSION]
         if old:
             host = self.random.choice(old)
-            self._upgrade(host)
+            cluster.upgrade(host)
             self._for(self._some_time(), self._starter(host))
-
-    def _upgrade(self, host: ClusterHost) -> None:
-        self.world.count("node upgraded")
-        self._old_replacements.discard(host)
-        self.cluster.releases[host.slot] = TABLE_VERSION
-        if host.is_alive:
-            host.crash(is_power=False)
 
     def differ_in_versions(self) -> None:
         """Change whether a node announces a table version that no node has yet."""

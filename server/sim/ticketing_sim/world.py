@@ -10,7 +10,7 @@ from random import Random
 from typing import TextIO
 
 from ticketing._core.urls import Endpoint
-from ticketing_server.protocol.limits import Limits
+from ticketing_server.protocol.limits import SHARING_VERSION, Limits
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table
 from ticketing_server.table.python.table import PythonTable
@@ -206,9 +206,12 @@ class World:
 
     def unsettled(self) -> list[str]:
         """Describe all outstanding calls, tickets and waiters."""
+        # A restricted client keeps trying while some node is too cut off to refuse it.
+        is_old = self.cluster is not None and self.cluster.ledger.table.version < SHARING_VERSION
         found = [
             f"{client.name}: {call.name}"
             for client in self.living_clients()
+            if not (is_old and client.prefix)
             for call in client.open_calls.values()
         ]
         found += [f"{client.name} waits" for client in self.old_clients if client.is_waiting]
