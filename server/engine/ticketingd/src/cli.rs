@@ -152,7 +152,7 @@ fn settings_text(given: &Given, settings: &Settings) -> String {
         ("http-listen", (_, "default")) => row(setting.name, &joined(&settings.http_listen, ","), "default"),
         (name, (text, source)) => row(name, text, source),
     });
-    let names = joined(settings.secrets.iter().map(|secret| &secret.name), ",");
+    let names = joined(settings.access.secrets.iter().map(|secret| &secret.name), ",");
     joined(rows.chain([row("secrets", &names, if given.secret.is_empty() { "secret-file" } else { "env" })]), "\n")
 }
 
@@ -221,7 +221,7 @@ fn announce(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
                 format!("--ready-file must be a file that the server can write (got {path:?}: {error})")
             })?;
     }
-    let names = settings.secrets.iter().map(|secret| &secret.name);
+    let names = settings.access.secrets.iter().map(|secret| &secret.name);
     let checks_clients = settings.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
     let grace_ms = settings.limits.restart_grace_ms;
     if settings.logs_json {
@@ -248,7 +248,7 @@ fn announce(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
         0 => "grants tickets at once".into(),
         _ => format!("grants nothing for the first {}", show_duration(grace_ms)),
     };
-    let secret = match settings.secrets.len() {
+    let secret = match settings.access.secrets.len() {
         0 => "none: every program on this machine can take and release locks".into(),
         _ => format!("set ({})", joined(names, ", ")),
     };

@@ -6,6 +6,8 @@ use ticketing_table::wire;
 
 use crate::settings::secrets::Secret;
 
+/// The first protocol version with limits, `inspect` and labels in UTF-8.
+pub const SHARING_PROTOCOL: u8 = 5;
 pub const NONCE_BYTES: usize = 16;
 pub type Greeting = [u8; GREETING_BYTES];
 
@@ -15,8 +17,8 @@ const NUMBER_AT: usize = CLIENT_AT + 8;
 const NONCE_AT: usize = NUMBER_AT + 4;
 const MAC_AT: usize = NONCE_AT + CLIENT_NONCE_BYTES;
 const LABEL_AT: usize = MAC_AT + CLIENT_MAC_BYTES;
-/// The offset of the keys in the body of a set request.
-const KEYS_AT: usize = 16;
+/// The offset of what follows the lease in an acquire request: the keys of a set, or the limit.
+const TAIL_AT: usize = 16;
 
 /// An error that ends a connection.
 pub struct Refusal {
@@ -44,7 +46,7 @@ impl Refusal {
 }
 
 pub fn greeting(nonce: &[u8]) -> Greeting {
-    let fields = [PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MIN, MODE_STANDALONE, SLOT_STANDALONE];
+    let fields = [PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, MODE_STANDALONE, SLOT_STANDALONE];
     [GREETING_MAGIC, &fields, nonce].concat().try_into().expect("a nonce of 16 bytes")
 }
 
@@ -63,14 +65,23 @@ impl<'a> Hello<'a> {
         if !(low..=high).contains(&length) {
             return bad(&format!("length of hello must be {low} to {high}"));
         }
-        if rest.first().is_some_and(|&version| version != PROTOCOL_VERSION_MIN) {
-            return Err(Refusal::new(ERROR_BAD_VERSION, format!("version must be {PROTOCOL_VERSION_MIN}")));
+        if rest.first().is_some_and(|version| !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(version)) {
+            let text = format!("version must be {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}");
+            return Err(Refusal::new(ERROR_BAD_VERSION, text));
         }
         let Some((body, after)) = rest.split_at_checked(length) else { return Ok(None) };
-        if !body[LABEL_AT..].iter().all(u8::is_ascii_graphic) {
+        let label = &body[LABEL_AT..];
+        if body[0] < SHARING_PROTOCOL && !label.iter().all(u8::is_ascii_graphic) {
             return bad("label must be printable ASCII without spaces");
         }
+        if !std::str::from_utf8(label).is_ok_and(|text| !text.contains(char::is_control)) {
+            return bad("label must be UTF-8 without control characters");
+        }
         Ok(Some((Hello(body), after)))
+    }
+
+    pub fn version(&self) -> u8 {
+        self.0[0]
     }
 
     pub fn client(&self) -> u64 {
@@ -113,17 +124,20 @@ fn split_header(data: &[u8]) -> Option<(usize, &[u8])> {
 }
 
 /// Say what is wrong with the frame at the start of `data`, which the lock table found invalid.
-pub fn explain(data: &[u8]) -> Refusal {
+pub fn explain(data: &[u8], may_share: bool) -> Refusal {
     let bad = |text: String| Refusal::new(ERROR_BAD_FRAME, text);
     let op = data[0];
-    let bounds = client_body_bytes(op).filter(|_| !wire::is_sharing_op(op));
+    let bounds = client_body_bytes(op).filter(|_| may_share || !wire::is_sharing_op(op));
+    let ops = if may_share { "A S R X C P M Q" } else { "A S R X C P" };
     let (Some((low, high)), Some((length, rest))) = (bounds, split_header(data)) else {
-        return bad(format!("op must be one of H A S R X C P (got 0x{op:02X})"));
+        return bad(format!("op must be one of H {ops} (got 0x{op:02X})"));
     };
     let name = match op {
-        OP_HELLO => return bad("op must be one of A S R X C P after the welcome (got a second H)".into()),
+        OP_HELLO => return bad(format!("op must be one of {ops} after the welcome (got a second H)")),
         OP_ACQUIRE => "acquire",
         OP_ACQUIRE_SET => "acquire_set",
+        OP_ACQUIRE_LIMITED => "acquire_limited",
+        OP_INSPECT => "inspect",
         OP_RELEASE => "release",
         OP_EXTEND => "extend",
         OP_CANCEL => "cancel",
@@ -132,7 +146,12 @@ pub fn explain(data: &[u8]) -> Refusal {
     if !(low..=high).contains(&length) {
         return bad(format!("length of {name} must be {low} to {high} (got {length})"));
     }
-    Refusal { request_id: wire::u64_at(rest, 0), ..bad(explain_keys(rest[KEYS_AT], &rest[KEYS_AT + 1..length])) }
+    let text = if op == OP_ACQUIRE_LIMITED {
+        format!("limit must be {HOLDER_LIMIT_MIN} to {HOLDER_LIMIT_SHARED} (got {})", wire::u16_at(rest, TAIL_AT))
+    } else {
+        explain_keys(rest[TAIL_AT], &rest[TAIL_AT + 1..length])
+    };
+    Refusal { request_id: wire::u64_at(rest, 0), ..bad(text) }
 }
 
 fn explain_keys(count: u8, mut rest: &[u8]) -> String {

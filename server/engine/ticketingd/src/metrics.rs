@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write};
 
-use ticketing_table::constants_gen::{error, ERROR_LEASE_TOO_LONG, PROTOCOL_VERSION_MIN};
+use ticketing_table::constants_gen::{error, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG};
 use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
 use ticketing_table::table::Table;
 
@@ -141,6 +141,8 @@ fn requests(page: &mut Page, table: &Table) {
 
 fn table(page: &mut Page, table: &Table, now: u64) {
     page.gauge("ticketing_tickets", "Current tickets.").is(table.tickets.len());
+    page.gauge("ticketing_shared_tickets", "Current tickets with a limit above 1.").is(table.sharing.tickets);
+    page.gauge("ticketing_table_version", "The version of the lock table's rules.").is(table.version);
     page.gauge("ticketing_held_keys", "Keys held by current tickets.").is(table.held_keys);
     page.gauge("ticketing_waiters", "Current waiters.");
     page.by("state", [("attached", table.attached), ("held_back", table.held_back), ("detached", table.detached)]);
@@ -155,12 +157,12 @@ fn connections<S>(page: &mut Page, engine: &Engine<S>) {
     let counters = &engine.counters;
     let mut errors = counters.errors.clone();
     errors.insert(ERROR_LEASE_TOO_LONG, engine.table.counts.leases_too_long);
+    *errors.entry(ERROR_FORBIDDEN).or_default() += engine.table.counts.forbidden;
     let errors = (0..=u8::MAX).filter_map(|code| Some((error(code)?.0, errors.get(&code).copied().unwrap_or(0))));
     page.counter("ticketing_errors_total", "Errors sent to clients.").by("code", errors);
     page.gauge("ticketing_connections", "Connected clients.");
-    let protocol = PROTOCOL_VERSION_MIN.to_string();
-    for (&(transport, language), count) in counters.welcomed.iter().filter(|(_, &count)| count > 0) {
-        page.sample("", &[("language", language), ("protocol", &protocol), ("transport", transport)], count);
+    for (&(version, transport, language), count) in counters.welcomed.iter().filter(|(_, &count)| count > 0) {
+        page.sample("", &[("language", language), ("protocol", &version.to_string()), ("transport", transport)], count);
     }
     page.gauge("ticketing_handshakes", "Connections in the handshake.").is(engine.handshakes.len());
     for (name, about, mut reasons) in [

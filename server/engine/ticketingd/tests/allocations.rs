@@ -78,7 +78,7 @@ impl Rig {
         let mut client = TcpStream::connect(self.server.addresses()[0][0].to_string()).unwrap();
         client.set_nonblocking(true).and_then(|()| client.set_nodelay(true)).unwrap();
         let greeting = self.receive(&client, GREETING_BYTES);
-        let head = [&[PROTOCOL_VERSION_MIN][..], &id.to_be_bytes(), &[1; 20]].concat();
+        let head = [&[PROTOCOL_VERSION][..], &id.to_be_bytes(), &[1; 20]].concat();
         let covered = [MAC_CONTEXT_CLIENT, &greeting, &head, b"test"].concat();
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), &covered);
         client.write_all(&frame(OP_HELLO, &[&head, mac.as_ref(), b"test"])).unwrap();

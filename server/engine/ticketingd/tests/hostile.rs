@@ -26,11 +26,14 @@ fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> + '_ {
 
 #[test]
 fn the_handshake_and_what_follows() {
-    let hello = [&b"H\0\x3e\x04"[..], &[7; 60], b"x"].concat();
     let set = [&b"S\0\x15"[..], &[1; 16], b"\x02\x01a\x01b"].concat();
-    let valid = [&[0x85][..], &hello, &set, b"P\0\x0812345678"].concat();
-    let welcomed = mutations(&valid, 5_000).filter(|data| checks::handshake(data)).count();
-    assert!((1_000..4_900).contains(&welcomed), "{welcomed} were welcomed");
+    let sharing = [&b"M\0\x13"[..], &[1; 16], b"\0\x02c", b"Q\0\x0912345678c"].concat();
+    for (version, more) in [(4, &[][..]), (5, &sharing)] {
+        let hello = [&[b'H', 0, 0x3e, version][..], &[7; 60], b"x"].concat();
+        let valid = [&[0x85][..], &hello, &set, more, b"P\0\x0812345678"].concat();
+        let welcomed = mutations(&valid, 5_000).filter(|data| checks::handshake(data)).count();
+        assert!((1_000..4_900).contains(&welcomed), "{welcomed} were welcomed");
+    }
 }
 
 #[test]

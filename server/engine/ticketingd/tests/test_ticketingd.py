@@ -134,6 +134,8 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
         ("", {"TICKETING_MAX_LEASE": f"5s\rTICKETING_SECRET={SECRET}"}, "more lines"),
         ("--secret-file=absent", {}, "No such file"),
         ("--secret-file=absent", {"TICKETING_SECRET": SECRET}, "are both set"),
+        ("--access-file=absent", {}, "the server has none"),
+        ("--access-file=absent", {"TICKETING_SECRET": SECRET}, "No such file"),
         ("--max-leas=5s", {}, "did you mean --max-lease?"),
         ("--max-lease=5s --max-lease=6s", {}, "only have one value"),
         ("--tls-cert=absent", {}, "missing: --tls-key"),
@@ -201,6 +203,37 @@ def test_a_changed_secret_file_is_used_without_a_signal(start: Start, tmp_path: 
         assert "secret_removed" in server.log
     lock_once(server.url, secret=f"{SECRET}-2")
     assert SECRET not in server.log
+
+
+@pytest.mark.parametrize(
+    ("secrets", "rules", "cause"),
+    [
+        (f"a {SECRET}\nb {SECRET}-2\n", "a a/\n", "the secret 'b' has no rule"),
+        (f"a {SECRET}\nb {SECRET}\n", "a a/\nb *\n", "'a' and 'b' are the same secret"),
+        (f"a {SECRET}\n", f"a {SECRET}\n", "is this the secret file?"),
+    ],
+)
+def test_files_that_contradict_each_other(
+    run: Run, tmp_path: Path, secrets: str, rules: str, cause: str
+) -> None:
+    (tmp_path / "secrets").write_text(secrets)
+    (tmp_path / "rules").write_text(rules)
+    done = run("--print-settings", "--secret-file=secrets", "--access-file=rules")
+    assert done.returncode == 2
+    assert cause in done.stderr
+    assert SECRET not in done.stderr
+
+
+def test_a_malformed_access_file_keeps_the_old_rules(start: Start, tmp_path: Path) -> None:
+    (secrets := tmp_path / "secrets").write_text(f"team {SECRET}\n")
+    (rules := tmp_path / "rules").write_text("team a\nformer *\n")
+    server = start(secret_file=str(secrets), access_file=str(rules))
+    eventually(lambda: "no secret has the name 'former'" in server.log)
+    rules.write_text("team\n")
+    eventually(lambda: "line 1: there is no prefix" in server.log)
+    lock_once(server.url, secret=SECRET)
+    with pytest.raises(ticketing.AuthError, match="forbidden"):
+        lock_once(server.url, secret=SECRET, key_prefix="b")
 
 
 @pytest.mark.parametrize("style", ["text", "json"])

@@ -26,7 +26,7 @@ use crate::cli::Failure;
 use crate::engine::{Engine, State, PART_BYTES};
 use crate::log::{Level, Log, Value};
 use crate::settings::values::Address;
-use crate::settings::{secrets, Settings};
+use crate::settings::Settings;
 
 /// The input per turn that busy connections share. Each gets at least `SMALL_READ_BYTES`.
 const SHARED_BYTES: usize = 65_536;
@@ -126,17 +126,16 @@ impl Server {
             poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
         }
         let waker = Waker::new(poll.registry(), Source::Watcher.into())?;
-        let secret_file = settings.secret_file.clone().map(|path| (path, settings.secrets.clone()));
         let unix_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let now = clock_ns();
         Ok(Server {
-            engine: Engine::new(settings.limits, settings.secrets.clone(), log, unix_ms, now),
+            engine: Engine::new(settings.limits, settings.access.secrets.clone(), log, unix_ms, now),
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             listeners,
             web,
             tls: tls.map(|tls| tls.config),
-            watcher: threads::start_watching(secret_file, pems, move || _ = waker.wake()),
+            watcher: threads::start_watching(settings.access.clone(), pems, move || _ = waker.wake()),
             queues: Queues::default(),
             buffer: vec![0; PART_BYTES],
             due_ns: now,
@@ -165,7 +164,7 @@ impl Server {
         self.due_ns = 0;
     }
 
-    /// Have the secret file and the TLS files read again.
+    /// Have the secret, access and TLS files read again.
     pub fn reload(&self) {
         system::notify("RELOADING=1");
         _ = self.watcher.0.send(());
@@ -234,19 +233,22 @@ impl Server {
     fn use_update(&mut self, update: Update, now: u64) {
         let what = |name| vec![("what", Value::text(name))];
         match update {
-            Update::Secrets(Ok(found)) => {
-                for warning in secrets::weak(&found) {
+            Update::Access(Ok(found)) => {
+                for problem in found.without_rule() {
+                    self.log().always(Level::Error, "settings", &problem, Vec::new());
+                }
+                for warning in found.warnings() {
                     self.log().always(Level::Warning, "settings", &warning, Vec::new());
                 }
-                let names = vec![("names", Value::list(found.iter().map(|secret| &secret.name)))];
-                self.engine.replace_secrets(found, now);
+                let names = vec![("names", Value::list(found.secrets.iter().map(|secret| &secret.name)))];
+                self.engine.replace_secrets(found.secrets, now);
                 self.log().always(Level::Info, "reloaded", "", [what("secrets"), names].concat());
             }
             Update::Tls(Ok(tls)) => {
                 (self.tls, self.web.process.expiries) = (Some(tls.config), tls.expiries);
                 self.log().always(Level::Info, "reloaded", "", what("tls"));
             }
-            Update::Secrets(Err(why)) => self.log().always(Level::Error, "reload_failed", &why, what("secrets")),
+            Update::Access(Err(why)) => self.log().always(Level::Error, "reload_failed", &why, what("secrets")),
             Update::Tls(Err(why)) => self.log().always(Level::Error, "reload_failed", &why, what("tls")),
             Update::Done => system::notify("READY=1"),
         }

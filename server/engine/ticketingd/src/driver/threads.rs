@@ -2,13 +2,12 @@
 //! that have changed.
 
 use std::io::Write;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{channel, sync_channel, Receiver, RecvTimeoutError, Sender};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::settings::secrets::{self, Secret};
+use crate::settings::access::Access;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
 
 const QUEUED_LINES_MAX: usize = 4096;
@@ -44,7 +43,7 @@ pub fn start_log() -> (impl FnMut(String), impl FnOnce()) {
 }
 
 pub enum Update {
-    Secrets(Result<Vec<Secret>, String>),
+    Access(Result<Access, String>),
     Tls(Result<Tls, String>),
     /// A reload that was asked for is complete.
     Done,
@@ -76,13 +75,14 @@ impl<T: PartialEq> Watched<T> {
 /// Start the thread that watches the files, given with the contents that are in use. A message to
 /// the returned sender reloads them at once. `wake` is called after each update.
 pub fn start_watching(
-    secrets: Option<(PathBuf, Vec<Secret>)>,
+    access: Access,
     tls: Option<(TlsFiles, Pems)>,
     wake: impl Fn() + Send + 'static,
 ) -> (Sender<()>, Receiver<Update>) {
     let ((ask, asked), (updates, updated)) = (channel(), channel());
     // A pipe, such as the shell's `<(command)`, can be read only once.
-    let mut secrets = secrets.filter(|(path, _)| path.is_file()).map(|(path, used)| (path, Watched::new(used)));
+    let is_file = [&access.secret_file, &access.access_file].map(|path| path.as_ref().is_some_and(|it| it.is_file()));
+    let mut secrets = is_file.contains(&true).then(|| Watched::new(access.clone()));
     let mut tls =
         tls.filter(|(it, _)| it.paths().all(|path| path.is_file())).map(|(it, used)| (it, Watched::new(used)));
     let send = move |update| {
@@ -94,11 +94,8 @@ pub fn start_watching(
             Err(RecvTimeoutError::Disconnected) => return,
             result => result.is_ok(),
         };
-        if let Some((path, watched)) = &mut secrets {
-            let found = secrets::read(path).map_err(|why| format!("{}: {why}", path.display()));
-            if let Some(found) = watched.look(found, is_asked) {
-                send(Update::Secrets(found.clone()));
-            }
+        if let Some(found) = secrets.as_mut().and_then(|watched| watched.look(access.reloaded(is_file), is_asked)) {
+            send(Update::Access(found.clone()));
         }
         if let Some((files, watched)) = &mut tls {
             if let Some(found) = watched.look(files.read(), is_asked) {

@@ -30,6 +30,7 @@ pub enum State {
 
 /// What a client proved in its hello.
 pub struct Identity {
+    pub version: u8,
     pub client: u64,
     pub hello_number: u32,
     pub label: String,
@@ -86,11 +87,11 @@ impl<S> Connection<S> {
         left
     }
 
-    /// Return the metric labels: the transport and the client's language.
-    pub(super) fn kind(&self) -> (&'static str, &'static str) {
-        let label = self.identity.as_ref().map_or("", |identity| &identity.label);
+    /// Return the metric labels: the protocol version, the transport and the client's language.
+    pub(super) fn kind(&self) -> (u8, &'static str, &'static str) {
+        let (version, label) = self.identity.as_ref().map_or((0, ""), |it| (it.version, &it.label));
         let named = label.rsplit(';').next().and_then(|last| last.split('/').next());
-        (self.transport, LANGUAGES.into_iter().find(|&known| Some(known) == named).unwrap_or("other"))
+        (version, self.transport, LANGUAGES.into_iter().find(|&known| Some(known) == named).unwrap_or("other"))
     }
 
     /// Return the fields that identify the connection in the log.

@@ -4,6 +4,7 @@
 //! In each turn, the driver calls `open`, `feed` and `eof`, then `end_turn`. After that, it sends the
 //! output of each connection that `next_with_news` returns, and reports the result to `wrote`.
 
+mod admission;
 mod connection;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -18,7 +19,7 @@ use ticketing_table::table::{Table, MS};
 
 use self::connection::Identity;
 pub use self::connection::{Connection, State};
-use crate::frames::{self, Hello, Refusal, NONCE_BYTES};
+use crate::frames::{self, Refusal, NONCE_BYTES, SHARING_PROTOCOL};
 use crate::log::{Level, Log, Value};
 use crate::settings::secrets::Secret;
 use crate::settings::Limits;
@@ -32,11 +33,13 @@ pub const PART_BYTES: usize = 16_384;
 /// The same limit while a set waits, because one request can then cause much more work.
 const PART_BYTES_OF_SETS: usize = 1024;
 const TIMERS_PER_TURN: usize = 256;
+/// The frame that asks a client to reconnect.
+const NO_LEADER: &[u8] = &[REPLY_LEADER, 0, 0];
 
 #[derive(Default)]
 pub struct Counters {
-    /// The connected clients, by transport and language.
-    pub welcomed: BTreeMap<(&'static str, &'static str), u64>,
+    /// The connected clients, by protocol version, transport and language.
+    pub welcomed: BTreeMap<(u8, &'static str, &'static str), u64>,
     pub closed: BTreeMap<&'static str, u64>,
     pub handshake_failures: BTreeMap<&'static str, u64>,
     pub errors: BTreeMap<u8, u64>,
@@ -48,7 +51,8 @@ pub struct Counters {
 pub fn close_reason(code: u8) -> Option<&'static str> {
     match error(code)? {
         _ if code == ERROR_NOT_SERVING => Some("drained"),
-        (name, _, closes, _) => closes.then_some(name),
+        // `forbidden` closes the connection if it answers a hello.
+        (name, _, closes, _) => (closes || code == ERROR_FORBIDDEN).then_some(name),
     }
 }
 
@@ -87,7 +91,7 @@ impl<S> Engine<S> {
             connections: Slab::new(),
             handshakes: Vec::new(),
             // Without a secret, clients authenticate with the empty one.
-            secrets: if secrets.is_empty() { vec![Secret::default()] } else { secrets },
+            secrets: if secrets.is_empty() { vec![Secret::empty()] } else { secrets },
             batch: Batch::default(),
             clients: HashMap::new(),
             timers: BTreeSet::new(),
@@ -169,16 +173,19 @@ impl<S> Engine<S> {
         self.announce(slot);
     }
 
-    /// Accept these secrets, and close the connections that used another.
+    /// Accept these secrets, and close the connections that used another or whose prefix has changed.
     pub fn replace_secrets(&mut self, secrets: Vec<Secret>, now: u64) {
         self.secrets = secrets;
         for slot in self.clients.values().copied().collect::<Vec<_>>() {
             let connection = &self.connections[slot];
-            let used = connection.identity.as_ref().map(|identity| &identity.secret.value);
-            if !self.secrets.iter().any(|secret| Some(&secret.value) == used) {
-                self.log.limited(now, Level::Warning, "secret_removed", "", || connection.fields());
-                self.end(slot, "secret_removed", Vec::new(), now);
-            }
+            let Some(Identity { secret: used, .. }) = &connection.identity else { continue };
+            let (level, reason, last_frame) = match self.secrets.iter().find(|secret| secret.value == used.value) {
+                None => (Level::Warning, "secret_removed", &[][..]),
+                Some(secret) if secret.prefix != used.prefix => (Level::Info, "access_changed", NO_LEADER),
+                Some(_) => continue,
+            };
+            self.log.limited(now, level, reason, "", || connection.fields());
+            self.end(slot, reason, last_frame.into(), now);
         }
     }
 
@@ -189,7 +196,7 @@ impl<S> Engine<S> {
             self.refuse(slot, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
         }
         for slot in self.clients.values().copied().collect::<Vec<_>>() {
-            self.end(slot, "drained", vec![REPLY_LEADER, 0, 0], now);
+            self.end(slot, "drained", NO_LEADER.into(), now);
         }
     }
 
@@ -197,8 +204,9 @@ impl<S> Engine<S> {
         let connection = &mut self.connections[slot];
         connection.heard_ns = now;
         let (before, runs) = (connection.out.len(), self.batch.runs.len());
-        if !self.batch.feed(connection.number, false, data, &mut connection.rest, &mut connection.out) {
-            let refusal = frames::explain(&connection.rest);
+        let may_share = connection.identity.as_ref().is_some_and(|it| it.version >= SHARING_PROTOCOL);
+        if !self.batch.feed(connection.number, may_share, data, &mut connection.rest, &mut connection.out) {
+            let refusal = frames::explain(&connection.rest, may_share);
             self.refuse(slot, refusal, now);
         } else if connection.out.len() > before {
             if self.batch.runs.len() == runs {
@@ -206,64 +214,6 @@ impl<S> Engine<S> {
                 connection.out.shrink_to_fit();
             }
             self.announce(slot);
-        }
-    }
-
-    fn take_hello(&mut self, slot: u32, data: &[u8], now: u64) {
-        let data = [&take(&mut self.connections[slot].rest), data].concat();
-        match Hello::read(&data) {
-            Err(refusal) => self.refuse(slot, refusal, now),
-            Ok(None) => self.connections[slot].rest = data,
-            Ok(Some((hello, requests))) => {
-                if self.admit(slot, &hello, now) {
-                    self.take_requests(slot, requests, now);
-                }
-            }
-        }
-    }
-
-    /// Answer a hello, and return whether the client is welcome.
-    fn admit(&mut self, slot: u32, hello: &Hello, now: u64) -> bool {
-        let connection = &mut self.connections[slot];
-        let Some(secret) = hello.secret(&connection.greeting, &self.secrets).cloned() else {
-            connection.state = State::Denied;
-            let due_ns = now + connection.denial_delay_ns;
-            self.set_timer(slot, due_ns);
-            return false;
-        };
-        let (client, hello_number) = (hello.client(), hello.number());
-        if let Some(&rival) = self.clients.get(&client) {
-            let rival_number = self.connections[rival].identity.as_ref().map_or(0, |it| it.hello_number);
-            let loser = if hello_number > rival_number { rival } else { slot };
-            let text = format!("replaced by connection {} of the same client", hello_number.max(rival_number));
-            self.refuse(loser, Refusal::new(ERROR_TAKEN_OVER, text), now);
-            if loser == slot {
-                return false;
-            }
-        } else if self.clients.len() as u64 >= self.limits.connections {
-            self.log_limit("connections", self.limits.connections, now);
-            self.refuse(slot, Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many connections; try again later"), now);
-            return false;
-        }
-        self.leave_handshakes(slot);
-        self.clients.insert(client, slot);
-        let connection = &mut self.connections[slot];
-        connection.out.extend(hello.welcome(&connection.greeting, &secret, self.limits.keepalive_s as u16));
-        connection.identity = Some(Identity { client, hello_number, label: hello.label(), secret });
-        (connection.state, connection.heard_ns) = (State::Open, now);
-        *self.counters.welcomed.entry(connection.kind()).or_default() += 1;
-        self.batch.connect(connection.number, client, b"", b"").expect("a valid run");
-        self.log.limited(now, Level::Debug, "connected", "", || connection.fields());
-        self.set_timer(slot, now + self.silence_ns());
-        self.announce(slot);
-        true
-    }
-
-    fn leave_handshakes(&mut self, slot: u32) {
-        let place = self.connections[slot].place;
-        self.handshakes.swap_remove(place);
-        if let Some(&moved) = self.handshakes.get(place) {
-            self.connections[moved].place = place;
         }
     }
 

@@ -1,6 +1,8 @@
 //! Checks all settings before the server starts. An error is a sentence for the operator.
 
+pub mod access;
 pub mod given;
+mod lines;
 pub mod secrets;
 pub mod table;
 pub mod tls;
@@ -8,6 +10,7 @@ pub mod values;
 
 use std::path::{Path, PathBuf};
 
+use self::access::Access;
 use self::given::{is_wrapped, Given, SECRET_VARIABLE};
 use self::secrets::Secret;
 use self::tls::TlsFiles;
@@ -62,8 +65,7 @@ impl Limits {
 pub struct Settings {
     pub listen: Vec<Address>,
     pub http_listen: Vec<Address>,
-    pub secret_file: Option<PathBuf>,
-    pub secrets: Vec<Secret>,
+    pub access: Access,
     pub tls: Option<TlsFiles>,
     pub limits: Limits,
     pub logs_json: bool,
@@ -79,8 +81,7 @@ impl Settings {
             limits: Limits::load(given)?,
             logs_json: given.number("log-format")? == 1,
             log_level: Level::ALL[given.number("log-level")? as usize],
-            secret_file: given.path("secret-file")?,
-            secrets: load_secrets(given)?,
+            access: load_access(given)?,
             tls: tls_files(given)?,
             ready_file: ready_file(given)?,
         };
@@ -91,7 +92,7 @@ impl Settings {
     fn check_reachable(&self, given: &Given) -> Result<(), String> {
         let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else { return Ok(()) };
         let needs = [
-            self.secrets.is_empty().then_some(
+            self.access.secrets.is_empty().then_some(
                 "a secret (--secret-file), because anyone could take and release locks: `ticketingd secret` prints one",
             ),
             (!given.has("restart-grace")).then_some(
@@ -107,8 +108,8 @@ impl Settings {
     }
 
     pub fn warnings(&self, given: &Given) -> Vec<String> {
-        let mut found = secrets::weak(&self.secrets);
-        if let Some(path) = self.secret_file.as_ref().filter(|path| crate::driver::system::is_public(path)) {
+        let mut found = self.access.warnings();
+        if let Some(path) = self.access.secret_file.as_ref().filter(|path| crate::driver::system::is_public(path)) {
             found.push(format!("every user of this machine can read or write {}", path.display()));
         }
         if self.tls.is_none() {
@@ -134,6 +135,23 @@ pub fn http_listen(given: &Given) -> Result<Vec<Address>, String> {
         return Ok(vec![Address::Tcp("127.0.0.1".into(), 0)]);
     }
     given.addresses("http-listen")
+}
+
+fn load_access(given: &Given) -> Result<Access, String> {
+    let (secret_file, secrets) = (given.path("secret-file")?, load_secrets(given)?);
+    let mut found = Access { secret_file, secrets, access_file: given.path("access-file")?, rules: Vec::new() };
+    let Some(path) = found.access_file.clone() else { return Ok(found) };
+    let called = given.called("access-file");
+    if found.secrets.is_empty() {
+        return Err(format!("{called} gives keys to secrets, but the server has none; set --secret-file too"));
+    }
+    let named = |why| format!("{called} {path:?}: {why}");
+    found.rules = access::read(&path).map_err(named)?;
+    let found = found.restricted().map_err(named)?;
+    match found.without_rule() {
+        problems if problems.is_empty() => Ok(found),
+        problems => Err(named(problems.join("; "))),
+    }
 }
 
 fn load_secrets(given: &Given) -> Result<Vec<Secret>, String> {

@@ -2,26 +2,32 @@
 //! a secret.
 
 use std::collections::HashSet;
-use std::io::Read;
 use std::path::Path;
 
 use ticketing_table::constants_gen::{SECRET_BYTES_MAX, SECRET_BYTES_WARN};
 
-const FILE_BYTES_MAX: usize = 1 << 20;
+use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
+
 const ADVISED_BYTES: usize = SECRET_BYTES_WARN as usize;
 const EXACT_HINT: &str = ". To use a secret exactly as it is written, write `NAME:exact SECRET`";
 
-/// A value, or the reason why the file is refused.
-type Parsed<T> = Result<T, String>;
-
 /// A secret, and a name that is safe to show.
-#[derive(Clone, Default, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Secret {
     pub name: String,
     pub value: Vec<u8>,
+    /// The name as it stands in the file, which may be a secret.
+    pub written_name: String,
+    /// The start of every key that a client with this secret may use, or None if it may use none.
+    pub prefix: Option<Vec<u8>>,
 }
 
 impl Secret {
+    /// Return the secret of a server that has none.
+    pub fn empty() -> Self {
+        Secret { name: String::new(), value: Vec::new(), written_name: String::new(), prefix: Some(Vec::new()) }
+    }
+
     pub fn new(name: &str, value: &[u8]) -> Parsed<Self> {
         if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
             return Err(format!("a secret must have 1 to {SECRET_BYTES_MAX} bytes (got {})", value.len()));
@@ -29,7 +35,7 @@ impl Secret {
         if value.iter().any(|byte| b"\0\r\n".contains(byte)) {
             return Err("a secret must not contain NUL or line breaks".into());
         }
-        Ok(Secret { name: name.into(), value: value.into() })
+        Ok(Secret { name: name.into(), value: value.into(), written_name: name.into(), ..Secret::empty() })
     }
 }
 
@@ -42,18 +48,12 @@ pub fn weak(secrets: &[Secret]) -> Vec<String> {
 
 /// Return a file's secrets, of which there is at least one.
 pub fn read(path: &Path) -> Parsed<Vec<Secret>> {
-    let mut content = Vec::new();
-    let file = std::fs::File::open(path);
-    match file.and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut content)) {
-        Err(error) => Err(format!("can't be read: {error}")),
-        Ok(bytes) if bytes > FILE_BYTES_MAX => Err("it is larger than 1 MiB".into()),
-        Ok(_) => parse(&content),
-    }
+    parse(&lines::read(path)?)
 }
 
 fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
-    let content = decode(content).ok_or("it starts like UTF-16, but is not valid UTF-16; save it as UTF-8")?;
-    let entries = entries(&content)?;
+    let lines = lines::split(content)?;
+    let entries: Vec<_> = lines.iter().filter(|it| is_entry(&it.1)).map(|it| (it.0, skip(&it.1, b" "))).collect();
     if entries.is_empty() {
         return Err("it contains no secret".into());
     }
@@ -67,42 +67,16 @@ fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
     secrets.collect()
 }
 
-fn decode(content: &[u8]) -> Option<Vec<u8>> {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match content {
-        [0xFF, 0xFE, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => (rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => return Some(rest.to_vec()),
-    };
-    let units: Option<Vec<u16>> = rest.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
-    String::from_utf16(&units?).ok().map(String::into_bytes)
-}
-
-/// Return the lines that are neither blank nor comments, with their numbers.
-fn entries(content: &[u8]) -> Parsed<Vec<(usize, &[u8])>> {
-    let lines = content.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-    let mut entries = Vec::new();
-    for (number, line) in (1..).zip(lines.flat_map(|line| line.split(|byte| *byte == b'\r'))) {
-        if line.contains(&0) {
-            let why = "a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8";
-            return Err(format!("line {number}: {why}"));
-        }
-        let text = skip(line, b" \t");
-        let is_comment = text.starts_with(b"#") && (text.contains(&b' ') || text.contains(&b'\t'));
-        if !is_comment && !skip(text, b"#").is_empty() {
-            entries.push((number, skip(line, b" ")));
-        }
-    }
-    Ok(entries)
-}
-
-fn skip<'a>(text: &'a [u8], leading: &[u8]) -> &'a [u8] {
-    &text[text.iter().take_while(|byte| leading.contains(byte)).count()..]
+/// Whether a line is neither blank nor a comment.
+fn is_entry(line: &[u8]) -> bool {
+    let text = skip(line, b" \t");
+    let is_comment = text.starts_with(b"#") && (text.contains(&b' ') || text.contains(&b'\t'));
+    !is_comment && !skip(text, b"#").is_empty()
 }
 
 /// Return an entry's name as it is written, and its secret.
 fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Secret)> {
-    let mut words = entry.splitn(2, |byte| *byte == b' ');
-    let (word, rest) = (words.next().unwrap_or_default(), words.next());
+    let (word, rest) = cut(entry, b" ");
     let exact = word.strip_suffix(b":exact");
     let (name, value) = match (exact, rest) {
         (Some(name), _) => (name, rest.unwrap_or_default()),
@@ -112,8 +86,7 @@ fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Se
     if let (None, Some(why)) = (exact, ambiguity(entry, value, is_alone)) {
         return Err(format!("{why}{EXACT_HINT}"));
     }
-    let fits = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    if !(1..=32).contains(&name.len()) || !name.iter().all(fits) {
+    if !is_name(name) {
         return Err("the part before the space must be a name of 1 to 32 characters (A-Z a-z 0-9 . _ -)".into());
     }
     let mut secret = Secret::new(&String::from_utf8_lossy(name), value)?;
@@ -159,13 +132,6 @@ fn ambiguity(entry: &[u8], secret: &[u8], is_alone: bool) -> Option<&'static str
     checks.into_iter().find_map(|(applies, why)| applies.then_some(why))
 }
 
-fn is_invisible(letter: char) -> bool {
-    matches!(
-        u32::from(letter),
-        0x01..=0x1F | 0x7F..=0xA0 | 0xAD | 0x1680 | 0x2000..=0x200F | 0x2028..=0x202F | 0x205F..=0x206F | 0x3000 | 0xFEFF
-    )
-}
-
 fn is_assignment(entry: &str) -> bool {
     let names_a_secret = |(before, _): (&str, &str)| {
         let lower = before.to_ascii_lowercase();
@@ -193,18 +159,12 @@ fn is_readable(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    fn unhex(text: &str) -> Vec<u8> {
-        (0..text.len() / 2).map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).expect("hex")).collect()
-    }
+    use super::lines::cases::{self, unhex};
 
     #[test]
     fn the_shared_secret_files() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../spec/secret-files.txt");
-        let text = std::fs::read_to_string(path).expect("the cases");
-        let cases: Vec<&str> = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-        assert!(cases.len() > 50);
-        for case in cases {
-            let fields: Vec<&str> = case.split('\t').collect();
+        for case in cases::read("secret-files.txt") {
+            let fields: Vec<&str> = case.iter().map(String::as_str).collect();
             let outcome = super::parse(&unhex(fields[1])).map(|secrets| secrets[0].value.clone());
             if fields[2] == "ok" {
                 assert_eq!(outcome, Ok(unhex(fields[3])), "{}", fields[0]);
@@ -219,8 +179,7 @@ mod tests {
                 "twice" => "the same name",
                 cause => cause,
             };
-            let line = why.strip_prefix("line ").and_then(|rest| rest.split(':').next()).unwrap_or("0");
-            assert!(line == fields[3] && why.contains(wording) && !why.contains("0123"), "{}: {why}", fields[0]);
+            assert!(cases::says(&why, fields[3], wording) && !why.contains("0123"), "{}: {why}", fields[0]);
         }
     }
 }

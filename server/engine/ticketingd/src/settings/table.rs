@@ -32,6 +32,8 @@ pub const SETTINGS: &[Setting] = &[
         "addresses for metrics and probes; if --listen has only port 0, the default is a free port too"),
     setting("secret-file", "", Kind::File,
         "secrets shared with clients, one line `name secret` for each; or put one into TICKETING_SECRET"),
+    setting("access-file", "", Kind::File,
+        "the keys that each secret may use, one line `name prefix` for each, or `name *` for all keys"),
     setting("tls-cert", "", Kind::File, "certificate chain (PEM); turns on TLS for all TCP addresses of --listen"),
     setting("tls-key", "", Kind::File, "private key of --tls-cert (PEM, not encrypted)"),
     setting("tls-client-ca", "", Kind::File,

@@ -1,0 +1,190 @@
+//! Gives each secret the prefix of the keys that it may use, by the rules in `spec/access-files.txt`.
+//! No message shows a line of the file, because it may be a secret file that was given by mistake.
+
+use std::path::{Path, PathBuf};
+
+use ticketing_table::constants_gen::KEY_BYTES_MAX;
+
+use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
+use super::secrets::{self, Secret};
+
+const BLANKS: &[u8] = b" \t";
+
+/// One line of an access file. An empty prefix allows all keys.
+#[derive(Clone, PartialEq)]
+pub struct Rule {
+    name: String,
+    prefix: Vec<u8>,
+    line: usize,
+}
+
+/// The clients' secrets, the rules for them, and the files that both come from.
+#[derive(Clone, PartialEq)]
+pub struct Access {
+    pub secret_file: Option<PathBuf>,
+    pub secrets: Vec<Secret>,
+    pub access_file: Option<PathBuf>,
+    pub rules: Vec<Rule>,
+}
+
+impl Access {
+    /// Give each secret the prefix from its rule, or None if it has no rule.
+    pub fn restricted(mut self) -> Parsed<Self> {
+        if self.access_file.is_none() {
+            return Ok(self);
+        }
+        // Refusals show the prefix to clients.
+        if let Some(rule) = self.rules.iter().find(|rule| self.secrets.iter().any(|it| it.value == rule.prefix)) {
+            return Err(format!("line {}: the prefix is a secret; is this the secret file?", rule.line));
+        }
+        let mut prefixes = Vec::new();
+        for secret in &self.secrets {
+            let twins = self.secrets.iter().filter(|twin| twin.value == secret.value);
+            let mut ruled = twins.filter_map(|twin| Some((&twin.name, &self.rule_of(twin)?.prefix)));
+            let first = ruled.next();
+            if let Some(((one, _), (other, _))) = first.and_then(|it| Some((it, ruled.find(|twin| twin.1 != it.1)?))) {
+                let advice = "give each name a secret of its own";
+                return Err(format!("'{one}' and '{other}' are the same secret, but have different rules; {advice}"));
+            }
+            prefixes.push(first.map(|(_, prefix)| prefix.clone()));
+        }
+        self.secrets.iter_mut().zip(prefixes).for_each(|(secret, prefix)| secret.prefix = prefix);
+        Ok(self)
+    }
+
+    /// Read the secret file and the access file again, each only if it is reloadable.
+    pub fn reloaded(&self, is_reloadable: [bool; 2]) -> Parsed<Self> {
+        let mut found = self.clone();
+        let named = |path: &Path, why| format!("{}: {why}", path.display());
+        if let Some(path) = self.secret_file.as_deref().filter(|_| is_reloadable[0]) {
+            found.secrets = secrets::read(path).map_err(|why| named(path, why))?;
+        }
+        if let Some(path) = self.access_file.as_deref().filter(|_| is_reloadable[1]) {
+            found.rules = read(path).map_err(|why| named(path, why))?;
+        }
+        found.restricted().map_err(|why| named(self.access_file.as_deref().unwrap_or(Path::new("")), why))
+    }
+
+    /// Return a message for each secret whose name has no rule.
+    pub fn without_rule(&self) -> Vec<String> {
+        let advice = "add a line with its name and a prefix, or with its name and * for all keys";
+        let unlisted = self.secrets.iter().filter(|it| self.access_file.is_some() && self.rule_of(it).is_none());
+        unlisted.map(|secret| format!("the secret '{}' has no rule; {advice}", secret.name)).collect()
+    }
+
+    /// Return a warning for each short secret, and for each rule that names no secret.
+    pub fn warnings(&self) -> Vec<String> {
+        let unused = self.rules.iter().filter(|rule| self.secrets.iter().all(|it| it.written_name != rule.name));
+        let messages = unused.map(|rule| {
+            let is_secret = self.secrets.iter().any(|secret| secret.value == rule.name.as_bytes());
+            let name = if is_secret { "that name".into() } else { format!("the name '{}'", rule.name) };
+            format!("line {} of the access file has no effect, because no secret has {name}", rule.line)
+        });
+        secrets::weak(&self.secrets).into_iter().chain(messages).collect()
+    }
+
+    fn rule_of(&self, secret: &Secret) -> Option<&Rule> {
+        self.rules.iter().find(|rule| rule.name == secret.written_name)
+    }
+}
+
+/// Return a file's rules, of which there is at least one.
+pub fn read(path: &Path) -> Parsed<Vec<Rule>> {
+    parse(&lines::read(path)?)
+}
+
+fn parse(content: &[u8]) -> Parsed<Vec<Rule>> {
+    let mut rules: Vec<Rule> = Vec::new();
+    for (line, text) in lines::split(content)? {
+        let entry = skip(&text, BLANKS);
+        if entry.is_empty() || entry.starts_with(b"#") {
+            continue;
+        }
+        let (name, prefix) = parse_entry(entry).map_err(|why| format!("line {line}: {why}"))?;
+        if rules.iter().any(|rule| rule.name == name) {
+            return Err(format!("line {line}: an earlier line has the same name, but a secret has only one prefix"));
+        }
+        rules.push(Rule { name, prefix: prefix.into(), line });
+    }
+    if rules.is_empty() {
+        return Err("it contains no rule".into());
+    }
+    Ok(rules)
+}
+
+fn parse_entry(entry: &[u8]) -> Parsed<(String, &[u8])> {
+    let (word, rest) = cut(entry, b" ");
+    let exact = word.strip_suffix(b":exact");
+    let (name, mut prefix) = match (exact, cut(entry, BLANKS)) {
+        (Some(name), _) => (name, rest.unwrap_or_default()),
+        (None, (name, rest)) => (name, skip(rest.unwrap_or_default(), BLANKS)),
+    };
+    if !is_name(name) {
+        return Err("it must start with a name of 1 to 32 characters (A-Z a-z 0-9 . _ -) and a space".into());
+    }
+    if prefix.is_empty() {
+        return Err("there is no prefix after the name; for all keys, write *".into());
+    }
+    if exact.is_none() {
+        if let Some(why) = ambiguity(prefix) {
+            return Err(format!("{why}. To use a prefix exactly as it is written, write `NAME:exact PREFIX`"));
+        }
+        prefix = prefix.strip_suffix(b"*").unwrap_or(prefix);
+    }
+    if prefix.len() > KEY_BYTES_MAX {
+        return Err(format!("a prefix must have 1 to {KEY_BYTES_MAX} bytes (got {})", prefix.len()));
+    }
+    Ok((String::from_utf8_lossy(name).into(), prefix))
+}
+
+/// Return the reason why a prefix could mean two things, if there is one.
+fn ambiguity(prefix: &[u8]) -> Option<&'static str> {
+    let Ok(text) = std::str::from_utf8(prefix) else { return Some("it is not valid UTF-8; save the file as UTF-8") };
+    let text = text.replace('\t', " ");
+    let checks = [
+        (text.contains(is_invisible), "it contains an invisible character, such as a no-break space; remove it"),
+        (text.ends_with(' '), "there is a space or tab after the prefix; remove it"),
+        (
+            text.starts_with('#') || [" #", " //", " ;"].iter().any(|mark| text.contains(mark)),
+            "it seems to end with a comment; put the comment on a line that starts with `# `",
+        ),
+        (
+            text.starts_with(|letter| matches!(letter, '"' | '\'' | '`' | '\u{2018}'..='\u{201F}')),
+            "the prefix is in quotes; remove them",
+        ),
+        (text.contains([' ', ',']), "a secret has only one prefix, without spaces or commas"),
+        (prefix[..prefix.len() - 1].contains(&b'*'), "a * can only stand alone, or once at the end of a prefix"),
+    ];
+    checks.into_iter().find_map(|(applies, why)| applies.then_some(why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::lines::cases::{self, unhex};
+
+    #[test]
+    fn the_shared_access_files() {
+        for case in cases::read("access-files.txt") {
+            let outcome = super::parse(&unhex(&case[1]));
+            let outcome = outcome.map(|rules| rules.into_iter().map(|it| (it.name, it.prefix)).collect::<Vec<_>>());
+            if case[2] == "ok" {
+                let rules = case[3].split(',').filter_map(|rule| rule.split_once('='));
+                assert_eq!(outcome, Ok(rules.map(|(name, hex)| (name.into(), unhex(hex))).collect()), "{}", case[0]);
+                continue;
+            }
+            let wording = match case[4].as_str() {
+                "empty" => "no rule",
+                "name" => "start with a name",
+                "missing" => "no prefix",
+                "space" => "after the prefix",
+                "several" => "only one prefix, without",
+                "star" => "stand alone",
+                "length" => "1 to 128 bytes",
+                "twice" => "the same name",
+                cause => cause,
+            };
+            let why = outcome.expect_err(&case[0]);
+            assert!(cases::says(&why, &case[3], wording), "{}: {why}", case[0]);
+        }
+    }
+}
