@@ -121,7 +121,9 @@ fn requests(page: &mut Page, table: &Table) {
             // Prometheus sees no increase in a series that first appears with its first events.
             let starts_at_zero = matches!(
                 (op, result),
-                ("acquire", "granted") | ("release", "released") | ("acquire" | "acquire_set", "overloaded")
+                ("acquire", "granted")
+                    | ("release", "released")
+                    | ("acquire" | "acquire_set" | "acquire_limited", "overloaded")
             );
             if count > 0 || starts_at_zero {
                 page.sample("", &[("op", op), ("result", result)], count);
