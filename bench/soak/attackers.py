@@ -440,6 +440,13 @@ def grant_many_readers(victim: Victim) -> None:
                 sys.exit("a reader's ticket was not released")
 
 
+def inspect_flood(victim: Victim) -> None:
+    """Ask 200,000 times who holds a key that has more readers than a reply can list."""
+    attacker = Connection(victim.address, 666)
+    attacker.send(acquire_shared(1 + number, b"k", 600_000) for number in range(20))
+    attacker.flood(_frame(c.OP_INSPECT, bytes(8) + b"k") for _ in range(200_000))
+
+
 def _hold_all(attacker: Connection) -> list[bytes]:
     """Acquire `LEASES` keys, and return their tokens."""
     tokens = []
@@ -474,5 +481,6 @@ ATTACKS: dict[str, Callable[[Victim], None]] = {
         release_the_oldest_last,
         extend_and_release_all,
         grant_many_readers,
+        inspect_flood,
     )
 }
