@@ -98,7 +98,7 @@ final class Ending extends Alarm {
             String keys = Arguments.quoted(request.shownKeys);
             boolean isOwn =
                     request.keys.stream()
-                            .anyMatch(key -> core.tickets.hasHeld(key, request.calledNs));
+                            .anyMatch(key -> core.tickets.hasHeld(key, request.calledNs, nowNs));
             String own = isOwn ? ", which this client holds itself (locks are not reentrant)" : "";
             core.effects.log(
                     Level.WARNING, "still waiting for " + keys + " after " + waitedS + " s" + own);

@@ -14,10 +14,8 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.TreeMap;
 import java.util.function.Consumer;
 
@@ -37,17 +35,34 @@ final class Tickets {
      */
     private final TreeMap<Long, HeldTicket> held = new TreeMap<>(Long::compareUnsigned);
 
-    private final Map<Key, Set<HeldTicket>> heldKeys = new HashMap<>();
     private final Map<Long, HeldTicket> expired = new HashMap<>();
+
+    /**
+     * The tokens that held each key at {@link #indexedNs}. Only the warning about a long wait needs
+     * them, so they are not updated for every ticket.
+     */
+    private final Map<Key, List<Long>> tokensByKey = new HashMap<>();
+
+    private long indexedNs = Long.MIN_VALUE;
 
     Tickets(Core core) {
         this.core = core;
     }
 
     /** Returns whether one ticket has held the key ever since the given time. */
-    boolean hasHeld(Key key, long sinceNs) {
-        return heldKeys.getOrDefault(key, Set.of()).stream()
-                .anyMatch(ticket -> ticket.isHeld() && ticket.grantedNs <= sinceNs);
+    boolean hasHeld(Key key, long sinceNs, long nowNs) {
+        if (indexedNs <= sinceNs) {
+            indexedNs = nowNs;
+            tokensByKey.clear();
+            for (HeldTicket ticket : held.values()) {
+                for (Key one : ticket.keys) {
+                    tokensByKey.computeIfAbsent(one, absent -> new ArrayList<>()).add(ticket.token);
+                }
+            }
+        }
+        return tokensByKey.getOrDefault(key, List.of()).stream()
+                .map(held::get)
+                .anyMatch(one -> one != null && one.isHeld() && one.grantedNs <= sinceNs);
     }
 
     boolean hasToken(long token) {
@@ -111,9 +126,6 @@ final class Tickets {
         HeldTicket ticket = new HeldTicket(token, request, nowNs);
         request.ticket = ticket;
         held.put(token, ticket);
-        for (Key key : ticket.keys) {
-            heldKeys.computeIfAbsent(key, absent -> new LinkedHashSet<>(2)).add(ticket);
-        }
         return ticket;
     }
 
@@ -273,10 +285,6 @@ final class Tickets {
         }
         ticket.state = state;
         held.remove(ticket.token);
-        for (Key key : ticket.keys) {
-            heldKeys.computeIfPresent(
-                    key, (same, all) -> all.remove(ticket) && all.isEmpty() ? null : all);
-        }
         ticket.extendNs = NEVER;
         core.deadlines.clear(ticket);
         ticket.listeners = new ArrayList<>();
