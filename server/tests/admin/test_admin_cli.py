@@ -76,6 +76,7 @@ def test_status_as_table_and_json(server: ServerThread, capsys: Capture) -> None
         + r"connections    0\n"
         + r"grants         0\n"
         + r"loop lag       \S+ms\n"
+        + r"table version  2\n"
         + f"fingerprint    {fingerprint(load_spec('version3'), None).hex()}\n",
         text,
     )

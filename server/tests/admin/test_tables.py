@@ -157,6 +157,8 @@ def test_json_has_the_same_in_numbers_but_for_what_is_too_large() -> None:
         "peer": "",
         "held_ms": 90_061_000,
         "left_ms": 3_723_000,
+        "limit": 1,
+        "shared": False,
     }
     assert tables.waiter_json(WAITERS[1]) == {
         "joined": "20",
@@ -167,6 +169,8 @@ def test_json_has_the_same_in_numbers_but_for_what_is_too_large() -> None:
         "peer": "",
         "waited_ms": 0,
         "left_ms": None,
+        "limit": 1,
+        "shared": False,
     }
     status = tables.status_json(STATUS)
     assert json.loads(tables.as_json(status)) == status
@@ -187,6 +191,8 @@ def test_json_has_the_same_in_numbers_but_for_what_is_too_large() -> None:
         "address": "10.0.0.2:5225",
         "lag_entries": None,
         "heard_ms_ago": None,
+        "table_version": None,
+        "blocks_upgrade": False,
     }
 
 

@@ -70,6 +70,8 @@ class StatusResponse(_Message):
     commit_index: int
     grants_paused: Pause
     not_ready: str
+    shared_tickets: int
+    table_version: int
     def __init__(
         self,
         *,
@@ -95,6 +97,8 @@ class StatusResponse(_Message):
         commit_index: int | None = ...,
         grants_paused: Pause | None = ...,
         not_ready: str | None = ...,
+        shared_tickets: int | None = ...,
+        table_version: int | None = ...,
     ) -> None: ...
 
 class Pause(_Message):
@@ -121,6 +125,8 @@ class Member(_Message):
     is_leader: bool
     lag_entries: int
     heard_ms_ago: int
+    table_version: int
+    blocks_upgrade: bool
     def __init__(
         self,
         *,
@@ -131,6 +137,8 @@ class Member(_Message):
         is_leader: bool | None = ...,
         lag_entries: int | None = ...,
         heard_ms_ago: int | None = ...,
+        table_version: int | None = ...,
+        blocks_upgrade: bool | None = ...,
     ) -> None: ...
 
 class Ticket(_Message):
@@ -142,6 +150,7 @@ class Ticket(_Message):
     peer: str
     held_ms: int
     left_ms: int
+    limit: int
     def __init__(
         self,
         *,
@@ -153,6 +162,7 @@ class Ticket(_Message):
         peer: str | None = ...,
         held_ms: int | None = ...,
         left_ms: int | None = ...,
+        limit: int | None = ...,
     ) -> None: ...
 
 class Waiter(_Message):
@@ -168,6 +178,7 @@ class Waiter(_Message):
     peer: str
     waited_ms: int
     left_ms: int
+    limit: int
     def __init__(
         self,
         *,
@@ -179,6 +190,7 @@ class Waiter(_Message):
         peer: str | None = ...,
         waited_ms: int | None = ...,
         left_ms: int | None = ...,
+        limit: int | None = ...,
     ) -> None: ...
 
 class ListTicketsRequest(_Message):

@@ -27,6 +27,10 @@ class Node(Protocol):
     def pending(self) -> int:
         """The number of queued requests, plus the number of proposed entries not yet applied."""
 
+    @property
+    def table_versions(self) -> tuple[int, int]:
+        """The table version of the node's log, and the highest one that the node supports."""
+
 
 def of(node: Node) -> ClusterStatus:
     """Return the node's status as of its last `end_turn` call."""
@@ -82,6 +86,9 @@ def _member(node: Node, slot: int, holder: int) -> MemberStatus:
         heard = raft.now_ns - peer.heard_ns if peer.answered else None
     elif raft.role == LEADER and holder == raft.node_id:
         match, lag = raft.stable_index, raft.log.last_index - raft.stable_index
+    used, own = node.table_versions
+    hello = node.members.hellos.get(holder)
+    version = own if holder == raft.node_id else None if hello is None else hello.versions[1]
     return MemberStatus(
         slot,
         holder,
@@ -91,4 +98,6 @@ def _member(node: Node, slot: int, holder: int) -> MemberStatus:
         match,
         lag,
         heard,
+        version,
+        used < own and (version is None or version <= used),
     )

@@ -120,6 +120,10 @@ class MemberStatus(NamedTuple):
 
     None for the leader's own slot, and for a member that has never replied.
     """
+    table_version: int | None = None
+    """The highest table version that the member supports, or None if it isn't connected."""
+    blocks_upgrade: bool = False
+    """Whether the table version can't rise until this member is upgraded and connected."""
 
 
 class ClusterStatus(NamedTuple):

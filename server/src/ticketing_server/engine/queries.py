@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from heapq import heappop, heappush
+from itertools import chain
 from typing import Protocol
 
 from ticketing_server.engine.connections import Connection
@@ -61,22 +63,44 @@ def walk_tickets(
     """Build a page of tickets incrementally; see `Engine.walk`."""
     table = engine.table
     steps: Iterable[list[bytes]] = table.scan_keys(LOOKS_PER_STEP) if key is None else [[key]]
-    first: list[tuple[int, bytes]] = []
-    for step, keys in enumerate(steps):
+    # Only the keys with the lowest tokens above `after` can have tickets on this page.
+    heap: list[tuple[int, bytes]] = []
+    for step, tokens in enumerate(_next_tokens(table, steps, after)):
         if step:
             yield None
-        below = first[-1][0] if len(first) > limit else 1 << 64
-        found = {token: held for held, token in table.tokens(keys).items() if after < token < below}
+        below = heap[-1][0] if len(heap) > limit else 1 << 64
+        found = {token: held for held, token in tokens.items() if after < token < below}
         if found:
-            first = sorted((dict(first) | found).items())[: limit + 1]
+            heap = sorted((dict(heap) | found).items())[: limit + 1]
     infos: list[Info] = []
-    for place, (token, held) in enumerate(first[:limit], start=1):
-        ticket = _holder(table, held)
-        if ticket is not None and ticket.token == token:
-            infos.append(_ticket_info(engine, ticket))
+    for place in range(1, limit + 1):
+        if not heap:
+            break
+        token, held = heappop(heap)
+        # A key that the scan saw twice can put a token into the heap twice.
+        for ticket in table.holders(held, token - 1, 2) if token > after else ():
+            if ticket.token == token:
+                infos.append(_ticket_info(engine, ticket))
+            elif ticket.limit > 1:
+                heappush(heap, (ticket.token, held))
+                break
+        after = token
         if place % INFOS_PER_STEP == 0:
             yield None
-    yield Page(infos, None if len(first) <= limit else first[limit - 1][0])
+    yield Page(infos, after if heap else None)
+
+
+def _next_tokens(
+    table: Table, steps: Iterable[list[bytes]], after: int
+) -> Iterator[dict[bytes, int]]:
+    """Yield, in small batches, each key's oldest token and each key's first token above `after`."""
+    for keys in steps:
+        oldest = table.tokens(keys)
+        begun = [key for key in table.shared(keys) if oldest[key] <= after]
+        yield oldest
+        for begin in range(0, len(begun), INFOS_PER_STEP):
+            batch = begun[begin : begin + INFOS_PER_STEP]
+            yield {key: ticket.token for key in batch for ticket in table.holders(key, after, 1)}
 
 
 def walk_waiters(
@@ -158,6 +182,26 @@ def _keys_of_clients(engine: Inspectable, name: str) -> Iterator[list[bytes]]:
         yield [key for waiter in waiters if waiter.client in clients for key in waiter.keys]
     for keys in table.scan_keys(LOOKS_PER_STEP):
         yield list(table.tokens(keys, clients))
+        yield from _keys_shared_by(table, table.shared(keys), clients)
+
+
+def _keys_shared_by(table: Table, keys: list[bytes], clients: set[bytes]) -> Iterator[list[bytes]]:
+    """Yield those of `keys` that one of `clients` holds, looking at a few tickets in each step."""
+    found: list[bytes] = []
+    looks = 0
+    for key in keys:
+        after = 0
+        while tickets := table.holders(key, after, INFOS_PER_STEP):
+            looks += len(tickets)
+            if looks >= INFOS_PER_STEP:
+                yield found
+                found, looks = [], 0
+            if any(ticket.client in clients for ticket in tickets):
+                found.append(key)
+                break
+            after = tickets[-1].token
+    if found:
+        yield found
 
 
 def key_row(engine: Inspectable, key: bytes) -> KeyRow | None:
@@ -172,6 +216,8 @@ def key_row(engine: Inspectable, key: bytes) -> KeyRow | None:
         record.attached,
         record.detached,
         max(0, engine.now_ns - first[0].arrived_ns) if first else None,
+        record.holders,
+        record.limit,
     )
 
 
@@ -179,20 +225,23 @@ def overview(engine: Inspectable, limit: int) -> tuple[list[TicketInfo], list[Wa
     """See `Engine.overview`."""
     table = engine.table
     waiters = next(table.scan_waiters(limit), [])
-    keys = [key for waiter in waiters for key in waiter.keys]
-    keys += next(table.scan_keys(limit * SET_KEYS_MAX), [])
+    wanted = list(dict.fromkeys(key for waiter in waiters for key in waiter.keys))
+    others = next(table.scan_keys(limit * SET_KEYS_MAX), [])
     found: dict[int, TicketInfo] = {}
-    for key in keys:
+    for ticket in chain(_holders(table, wanted, limit), _holders(table, others, limit)):
         if len(found) == limit:
             break
-        if (ticket := _holder(table, key)) and ticket.token not in found:
+        if ticket.token not in found:
             found[ticket.token] = _ticket_info(engine, ticket)
     return list(found.values()), [_waiter_info(engine, waiter) for waiter in waiters]
 
 
-def _holder(table: Table, key: bytes) -> TicketRecord | None:
-    record = table.key(key)
-    return None if record is None else record.ticket
+def _holders(table: Table, keys: list[bytes], limit: int) -> Iterator[TicketRecord]:
+    """Yield each key's oldest ticket, and then up to `limit` tickets of each shared key."""
+    for key in keys:
+        yield from table.holders(key, 0, 1)
+    for key in table.shared(keys):
+        yield from table.holders(key, 0, limit)
 
 
 def _ticket_info(engine: Inspectable, ticket: TicketRecord) -> TicketInfo:
@@ -208,6 +257,7 @@ def _ticket_info(engine: Inspectable, ticket: TicketRecord) -> TicketInfo:
         connection.peer.address if connection else "",
         max(0, engine.now_ns - ticket.began_ns),
         max(0, ticket.ends_ns - engine.now_ns),
+        ticket.limit,
     )
 
 
@@ -230,6 +280,7 @@ def _waiter_info(engine: Inspectable, waiter: WaiterRecord) -> WaiterInfo:
         connection.peer.address if connection else "",
         max(0, engine.now_ns - waiter.arrived_ns),
         None if waiter.ends_ns is None else max(0, waiter.ends_ns - engine.now_ns),
+        waiter.limit,
     )
 
 

@@ -22,7 +22,11 @@ def health(state: ShellState) -> tuple[Level, str]:
     level: Level = "good"
     text = "The server is up and serves clients."
     if state.driver is not None and state.mode == "cluster":
-        level, text = _cluster(state.driver.node.cluster_status())
+        status = state.driver.node.cluster_status()
+        level, text = _cluster(status)
+        if old := [f"node {member.slot}" for member in status.members if member.blocks_upgrade]:
+            level = "warning" if level == "good" else level
+            text = f"{text} The upgrade waits for {' and '.join(old)}."
     if state.driver is not None and (sync_s := state.driver.watch.slow_sync_s()):
         level, text = "warning", f"{text} This server's disk is slow: a write took {sync_s:.1f} s."
     if state.loop_lag_s > LAG_MAX_S:

@@ -140,6 +140,8 @@ def status_fields(driver: ClusterDriver) -> dict[str, Any]:
                 "kind": member.kind,
                 "up": member.is_up,
                 "lag": member.lag,
+                "table_version": member.table_version,
+                "blocks_upgrade": member.blocks_upgrade,
             }
             for member in status.members
         ],

@@ -9,22 +9,31 @@ import asyncio
 import json
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeVar
 
 from ticketing_server.driver.log import escape, unescape
 from ticketing_server.driver.walker import Walker
-from ticketing_server.engine.interface import Counters, Engine, KeyPage, KeyRow, Ranked, WaiterInfo
+from ticketing_server.engine.interface import (
+    Counters,
+    Engine,
+    KeyPage,
+    KeyRow,
+    Ranked,
+    TicketInfo,
+    WaiterInfo,
+)
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 from ticketing_server.web.costly import CHEAP_S, FRESH_FOR_COSTS
 from ticketing_server.web.health import health
 from ticketing_server.web.history import History, quantile
 from ticketing_server.web.metrics import ShellState
 from ticketing_server.web.site import Request, Response, refused
-from ticketing_server.web.status import summary_fields, ticket_fields, waiter_fields
+from ticketing_server.web.status import limit_fields, summary_fields, ticket_fields, waiter_fields
 
 KEYS_PER_PAGE = 50
 WAITERS_PER_PAGE = 100
+HOLDERS_PER_PAGE = 20
 _PAGES_MAX = 32
 """The maximum number of cached pages of keys."""
 _Made = tuple[float, float, dict[str, Any]]
@@ -79,7 +88,8 @@ class Queries:
                 text, client = (query.get(field, "").strip() for field in ("text", "client"))
                 found = await self._page(text, client, query.get("after", ""))
             else:
-                found = await self._key(query.get("key", ""), int(query.get("after", "0")))
+                after, holders_after = (_cursor(query, name) for name in ("after", "holders_after"))
+                found = await self._key(query.get("key", ""), after, holders_after)
         except ValueError as error:
             return refused(400, str(error))
         return Response(200, json.dumps(found).encode() + b"\n", "application/json")
@@ -157,20 +167,31 @@ class Queries:
             "after": None if after is None else f"{-after[0]}:{after[1].hex()}",
         }
 
-    async def _key(self, text: str, after: int) -> dict[str, Any]:
+    async def _key(self, text: str, after: int, holders_after: int) -> dict[str, Any]:
         key = unescape(text)
         if not 1 <= len(key) <= KEY_BYTES_MAX:
             raise ValueError(f"a key has 1 to {KEY_BYTES_MAX} bytes (got {len(key)})")
         walk = self._engine.walk("waiters", after, WAITERS_PER_PAGE, key)
         page = await self._walker.finish(walk)
+        walk = self._engine.walk("tickets", holders_after, HOLDERS_PER_PAGE, key)
+        held = await self._walker.finish(walk)
         row = self._engine.key_row(key) or KeyRow(key, None, 0, 0, None)
         queue = [waiter_fields(info) for info in page.infos if isinstance(info, WaiterInfo)]
-        return {**self._row(row), "queue": queue, "after": page.after}
+        tickets = [info for info in held.infos if isinstance(info, TicketInfo)]
+        return {
+            **self._row(row),
+            "queue": queue,
+            "after": page.after,
+            "holders": [ticket_fields(ticket, self._state) for ticket in tickets],
+            "holders_after": None if held.after is None else str(held.after),
+        }
 
     def _row(self, row: KeyRow) -> dict[str, Any]:
         return {
             "key": escape(row.key),
             "ticket": None if row.ticket is None else ticket_fields(row.ticket, self._state),
+            "holder_count": row.holders,
+            **limit_fields(row.limit),
             "waiters": row.attached + row.detached,
             "waiters_detached": row.detached,
             "waited_s": None if row.waited_ns is None else round(row.waited_ns / 1e9, 3),
@@ -187,6 +208,11 @@ def _timed(walk: Iterator[_Step], costs_s: list[float]) -> Iterator[_Step]:
         costs_s.append(time.thread_time() - begun_s)
         yield step
         begun_s = time.thread_time()
+
+
+def _cursor(query: Mapping[str, str], name: str) -> int:
+    """Parse the token or join number after which a page begins. Raise ValueError if invalid."""
+    return min(max(int(query.get(name, "0")), 0), (1 << 64) - 1)
 
 
 def _rank(after: str) -> Ranked | None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from ticketing_server.driver.log import escape
 from ticketing_server.engine.interface import Counters, Engine, TicketInfo, WaiterInfo
+from ticketing_server.protocol.constants_gen import HOLDER_LIMIT_SHARED
 from ticketing_server.web.metrics import ShellState
 from ticketing_server.web.metrics_node import status_fields
 from ticketing_server.web.pause import Pause
@@ -63,6 +64,7 @@ def summary_fields(counters: Counters, state: ShellState) -> dict[str, Any]:
         "version": state.version,
         "engine": state.engine,
         "mode": state.mode,
+        "table_version": counters.table_version,
         **node,
         "draining": state.draining,
         "not_ready": state.not_ready() or None,
@@ -70,6 +72,7 @@ def summary_fields(counters: Counters, state: ShellState) -> dict[str, Any]:
         "loop_lag_s": round(state.loop_lag_s, 6),
         "tickets": counters.tickets,
         "held_keys": counters.held_keys,
+        "shared_tickets": counters.shared_tickets,
         "waiters": counters.waiters_attached
         + counters.waiters_held_back
         + counters.waiters_detached,
@@ -107,6 +110,7 @@ def ticket_fields(ticket: TicketInfo, state: ShellState) -> dict[str, Any]:
         "connected": ticket.connection is not None if state.knows_clients else None,
         "held_s": _seconds(ticket.held_ns),
         "left_s": _seconds(ticket.left_ns),
+        **limit_fields(ticket.limit),
     }
 
 
@@ -120,7 +124,14 @@ def waiter_fields(waiter: WaiterInfo) -> dict[str, Any]:
         "state": waiter.state,
         "waited_s": _seconds(waiter.waited_ns),
         "left_s": None if waiter.left_ns is None else _seconds(waiter.left_ns),
+        **limit_fields(waiter.limit),
     }
+
+
+def limit_fields(limit: int | None) -> dict[str, Any]:
+    """Return a limit as JSON. As in the clients, a reader is `shared` and has no `limit`."""
+    is_shared = limit == HOLDER_LIMIT_SHARED
+    return {"limit": None if is_shared else limit, "shared": is_shared}
 
 
 def _client(client_id: int) -> str:

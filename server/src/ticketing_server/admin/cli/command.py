@@ -167,7 +167,9 @@ def _add_online(add: _Add) -> None:
     release = add("force-release", _online("force_release"), "end a ticket, and tell its holder")
     _add_common(release)
     release.add_argument("key", type=KEY, metavar="KEY", help=r"a key, escaped as in tables")
-    release.add_argument("token", type=TOKEN, metavar="TOKEN", help="the ticket's token")
+    release.add_argument(
+        "token", type=TOKEN, metavar="TOKEN", help="the ticket's token; other holders keep the key"
+    )
     transfer = add("transfer", _online("transfer"), "make another node the leader")
     _add_common(transfer)
     transfer.add_argument(

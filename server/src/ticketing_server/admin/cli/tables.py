@@ -3,12 +3,15 @@ r"""Formats the output of `ticketing-admin` as tables or JSON. JSON has only ASC
 from __future__ import annotations
 
 import json
+import re
+import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.driver.log import defused, escape, readable
+from ticketing_server.protocol.constants_gen import HOLDER_LIMIT_SHARED
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 
 MODES = {pb.MODE_MEMORY: "memory", pb.MODE_DURABLE: "durable", pb.MODE_CLUSTER: "cluster"}
@@ -29,19 +32,39 @@ STATES = {
     pb.Waiter.STATE_HELD_BACK: "held_back",
     pb.Waiter.STATE_DETACHED: "detached",
 }
+_MAYBE_DECEPTIVE = re.compile(r" (?= )|(?<=[^ -~])[\u200c\u200d](?=[^ -~])|(?P<other>[^ -~])")
+"""A space before another one, a joiner inside a word that may need it, or any other non-ASCII."""
 
 
 def align(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Format a table with aligned columns. Cells in the last column can be any length."""
     lines = [head, *rows]
-    widths = [max(len(line[i]) for line in lines) for i in range(len(head) - 1)]
-    return "".join(
-        "  ".join(
-            [*(cell.ljust(width) for cell, width in zip(line, widths, strict=False)), line[-1]]
-        ).rstrip()
-        + "\n"
-        for line in lines
-    )
+    widths = [max(_width(line[i]) for line in lines) for i in range(len(head) - 1)]
+
+    def padded(line: Sequence[str]) -> list[str]:
+        return [
+            cell + " " * (width - _width(cell)) for cell, width in zip(line, widths, strict=False)
+        ]
+
+    return "".join("  ".join([*padded(line), line[-1]]).rstrip() + "\n" for line in lines)
+
+
+def _width(text: str) -> int:
+    """Return how many columns of a terminal the text fills."""
+    if text.isascii():
+        return len(text)
+    visible = (char for char in text if unicodedata.category(char) not in ("Mn", "Me", "Cf"))
+    return sum(2 if unicodedata.east_asian_width(char) in ("W", "F") else 1 for char in visible)
+
+
+def name(label: str) -> str:
+    """Format a client's label so that it can't hide characters or imitate the next column."""
+
+    def shown(match: re.Match[str]) -> str:
+        is_hidden = match["other"] and unicodedata.category(match[0]) in ("Cf", "Zs")
+        return escape(match[0]) if is_hidden or match[0] == " " else match[0]
+
+    return _MAYBE_DECEPTIVE.sub(shown, readable(label)) or "-"
 
 
 def duration(milliseconds: int) -> str:
@@ -98,7 +121,23 @@ def state_json(state: pb.AppliedState) -> dict[str, Any]:
 # Tickets and waiters
 
 
-def tickets_table(tickets: Iterable[pb.Ticket]) -> str:
+def _with_limits(head: Sequence[str], rows: Iterable[Sequence[str]], limits: list[int]) -> str:
+    """Format a table, with a column of limits before the keys unless all rows are exclusive."""
+    if max(limits, default=1) <= 1:
+        return align(head, rows)
+    cells = ["shared" if limit == HOLDER_LIMIT_SHARED else str(limit) for limit in limits]
+    return align(
+        (*head[:-1], "LIMIT", head[-1]),
+        ((*row[:-1], cell, row[-1]) for row, cell in zip(rows, cells, strict=True)),
+    )
+
+
+def _limit_json(limit: int) -> dict[str, Any]:
+    is_shared = limit == HOLDER_LIMIT_SHARED
+    return {"limit": None if is_shared else limit or 1, "shared": is_shared}
+
+
+def tickets_table(tickets: Sequence[pb.Ticket]) -> str:
     """Format a table of tickets."""
     head = ("TOKEN", "HELD", "LEFT", "NAME", "PEER", "CLIENT", "KEYS")
     rows = (
@@ -106,14 +145,14 @@ def tickets_table(tickets: Iterable[pb.Ticket]) -> str:
             str(ticket.token),
             duration(ticket.held_ms),
             duration(ticket.left_ms),
-            readable(ticket.name) or "-",
+            name(ticket.name),
             readable(ticket.peer) or "-",
             str(ticket.owner),
             keys(ticket.keys),
         )
         for ticket in tickets
     )
-    return align(head, rows)
+    return _with_limits(head, rows, [ticket.limit for ticket in tickets])
 
 
 def ticket_json(ticket: pb.Ticket) -> dict[str, Any]:
@@ -128,10 +167,11 @@ def ticket_json(ticket: pb.Ticket) -> dict[str, Any]:
         "peer": escape(ticket.peer),
         "held_ms": ticket.held_ms,
         "left_ms": ticket.left_ms,
+        **_limit_json(ticket.limit),
     }
 
 
-def waiters_table(waiters: Iterable[pb.Waiter]) -> str:
+def waiters_table(waiters: Sequence[pb.Waiter]) -> str:
     """Format a table of waiters."""
     head = ("JOINED", "STATE", "WAITED", "LEFT", "NAME", "PEER", "CLIENT", "KEYS")
     rows = (
@@ -140,14 +180,14 @@ def waiters_table(waiters: Iterable[pb.Waiter]) -> str:
             STATES.get(waiter.state, "?"),
             duration(waiter.waited_ms),
             duration(waiter.left_ms) if waiter.HasField("left_ms") else "no end",
-            readable(waiter.name) or "-",
+            name(waiter.name),
             readable(waiter.peer) or "-",
             str(waiter.owner),
             keys(waiter.keys),
         )
         for waiter in waiters
     )
-    return align(head, rows)
+    return _with_limits(head, rows, [waiter.limit for waiter in waiters])
 
 
 def waiter_json(waiter: pb.Waiter) -> dict[str, Any]:
@@ -161,6 +201,7 @@ def waiter_json(waiter: pb.Waiter) -> dict[str, Any]:
         "peer": escape(waiter.peer),
         "waited_ms": waiter.waited_ms,
         "left_ms": waiter.left_ms if waiter.HasField("left_ms") else None,
+        **_limit_json(waiter.limit),
     }
 
 
@@ -174,7 +215,7 @@ def status_table(status: pb.StatusResponse) -> str:
         ("version", f"{escape(status.version)} ({escape(status.engine)})"),
         ("up", duration(status.uptime_ms)),
         ("draining", "yes" if status.draining else "no"),
-        ("tickets", f"{status.tickets} of {status.held_keys} keys"),
+        ("tickets", _tickets_text(status)),
         ("waiters", f"{waiters} {status.waiters_detached} detached"),
         ("longest queue", str(status.longest_queue)),
         ("oldest waiter", duration(status.oldest_waiter_age_ms)),
@@ -195,11 +236,30 @@ def status_table(status: pb.StatusResponse) -> str:
             ("committed", str(status.commit_index)),
             ("checksum", status.checksum.hex()),
         ]
+    if status.table_version:
+        rows.append(("table version", _table_version_text(status)))
     rows.append(("fingerprint", _fingerprint(status) or "none yet"))
     text = state_line(status.state) + align(rows[0], rows[1:])
     if status.members:
         text += "\n" + members_table(status.members)
     return text
+
+
+def _tickets_text(status: pb.StatusResponse) -> str:
+    if not (shared := status.shared_tickets):
+        return f"{status.tickets} of {status.held_keys} keys"
+    return f"{status.tickets - shared} of {status.held_keys - shared} keys, and {shared} shared"
+
+
+def _table_version_text(status: pb.StatusResponse) -> str:
+    old = ", ".join(
+        f"slot {member.slot} ({'old release' if member.table_version else 'not connected'})"
+        for member in status.members
+        if member.blocks_upgrade
+    )
+    return (
+        f"{status.table_version}; the upgrade waits for {old}" if old else str(status.table_version)
+    )
 
 
 def _fingerprint(status: pb.StatusResponse) -> str:
@@ -242,6 +302,8 @@ def status_json(status: pb.StatusResponse) -> dict[str, Any]:
         "grants_paused": _pause_json(status),
         "tickets": status.tickets,
         "held_keys": status.held_keys,
+        "shared_tickets": status.shared_tickets,
+        "table_version": status.table_version or 1,
         "waiters": {
             "attached": status.waiters_attached,
             "held_back": status.waiters_held_back,
@@ -277,4 +339,6 @@ def _member_json(member: pb.Member) -> dict[str, Any]:
         "address": escape(member.address),
         "lag_entries": member.lag_entries if member.HasField("lag_entries") else None,
         "heard_ms_ago": member.heard_ms_ago if member.HasField("heard_ms_ago") else None,
+        "table_version": member.table_version or None,
+        "blocks_upgrade": member.blocks_upgrade,
     }

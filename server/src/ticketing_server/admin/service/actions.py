@@ -54,7 +54,7 @@ class Actions:
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + COMMIT_TIMEOUT_S
         await self._host.turn()
-        while self._is_held(key, token):
+        while self._holder(key, token) is not None:
             if loop.time() > give_up_s:
                 raise Refusal(
                     "ABORTED",
@@ -82,26 +82,33 @@ class Actions:
         self._log("drain", caller, reason)
         self._host.ask_stop()
 
-    def _holder(self, key: bytes) -> TicketInfo | None:
-        row = self._host.engine.key_row(key)
-        return None if row is None else row.ticket
-
-    def _is_held(self, key: bytes, token: int) -> bool:
-        holder = self._holder(key)
-        return holder is not None and holder.token == token
+    def _holder(self, key: bytes, token: int) -> TicketInfo | None:
+        if not 0 < token < 1 << 64:
+            return None
+        page = next(filter(None, self._host.engine.walk("tickets", token - 1, 1, key)))
+        tickets = (info for info in page.infos if isinstance(info, TicketInfo))
+        return next((ticket for ticket in tickets if ticket.token == token), None)
 
     def _ticket(self, key: bytes, token: int) -> TicketInfo:
         """Return the ticket with this key and token, or raise `Refusal` if there is none."""
-        holder = self._holder(key)
-        if holder is None:
+        if (holder := self._holder(key, token)) is not None:
+            return holder
+        row = self._host.engine.key_row(key)
+        if row is None or row.ticket is None:
             raise Refusal("NOT_FOUND", f"nobody holds the key {readable(key)}; {_look(key)}")
-        if holder.token != token:
+        if row.holders == 1:
+            held = f"is held with token {row.ticket.token}, not {token}"
+        elif token:
+            held = f"has {row.holders} holders, but none with token {token}"
+        else:
             raise Refusal(
-                "NOT_FOUND",
-                f"the key {readable(key)} is held with token {holder.token}, not {token}, so"
-                f" nothing was released; {_look(key)}",
+                "INVALID_ARGUMENT",
+                f"the key {readable(key)} has {row.holders} holders, so give the token of the one"
+                f" to release; {_look(key)}",
             )
-        return holder
+        raise Refusal(
+            "NOT_FOUND", f"the key {readable(key)} {held}, so nothing was released; {_look(key)}"
+        )
 
     def _expect_leader(self, what: str) -> None:
         node_info = self._host.node_info()

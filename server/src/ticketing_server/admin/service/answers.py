@@ -65,6 +65,8 @@ def status(host: Host) -> pb.StatusResponse:
         grants_paused=paused if pause.left_s else None,
         tickets=counters.tickets,
         held_keys=counters.held_keys,
+        shared_tickets=counters.shared_tickets,
+        table_version=counters.table_version,
         waiters_attached=counters.waiters_attached,
         waiters_held_back=counters.waiters_held_back,
         waiters_detached=counters.waiters_detached,
@@ -109,6 +111,7 @@ def ticket(info: TicketInfo) -> pb.Ticket:
         peer=_text(info.peer),
         held_ms=info.held_ns // _MS,
         left_ms=info.left_ns // _MS,
+        limit=info.limit,
     )
 
 
@@ -122,6 +125,7 @@ def _waiter(info: WaiterInfo) -> pb.Waiter:
         peer=_text(info.peer),
         waited_ms=info.waited_ns // _MS,
         left_ms=None if info.left_ns is None else info.left_ns // _MS,
+        limit=info.limit,
     )
 
 
@@ -134,6 +138,8 @@ def _member(info: MemberInfo) -> pb.Member:
         is_leader=info.is_leader,
         lag_entries=info.lag_entries,
         heard_ms_ago=None if info.heard_ns_ago is None else info.heard_ns_ago // _MS,
+        table_version=info.table_version,
+        blocks_upgrade=info.blocks_upgrade,
     )
 
 

@@ -62,6 +62,8 @@ class ConsoleActions:
         reason = query.get("reason", "").strip()
         if not 1 <= len(reason) <= REASON_CHARS_MAX:
             return refused(400, f"Give a reason of 1 to {REASON_CHARS_MAX} characters.")
+        if name == "release" and not query.get("token"):
+            return refused(400, "Give the ticket's token, because a key can have several holders.")
         try:
             if name == "release":
                 key, token = unescape(query.get("key", "")), int(query.get("token", ""))

@@ -38,6 +38,8 @@ class MemberInfo(NamedTuple):
     is_leader: bool
     lag_entries: int | None
     heard_ns_ago: int | None
+    table_version: int | None = None
+    blocks_upgrade: bool = False
 
 
 class ClusterInfo(NamedTuple):

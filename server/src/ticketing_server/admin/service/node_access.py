@@ -95,4 +95,6 @@ def _member(member: MemberStatus, status: ClusterStatus) -> MemberInfo:
         member.kind == "voter" and member.slot == status.leader_slot,
         member.lag,
         member.heard_ns_ago,
+        member.table_version,
+        member.blocks_upgrade,
     )

@@ -1,7 +1,7 @@
 // The dialog in which an administrator confirms an action.
 
 import { h, update } from "./dom.js";
-import { client, plural, readable } from "./format.js";
+import { client, isolated, plural, readable } from "./format.js";
 import { act } from "./server.js";
 
 const dialog = document.getElementById("dialog");
@@ -48,14 +48,15 @@ export function confirm(action, done) {
 }
 
 // `isFirstPage` says whether `queue` begins with the waiter at the front.
-export function release({ key, ticket, queue, waiters }, isFirstPage) {
+export function release({ key, holder_count, queue, waiters }, ticket, isFirstPage) {
+  const others = holder_count > 1 ? ` ${plural(holder_count - 1, "other holder keeps", "other holders keep")} the key.` : "";
   const next = isFirstPage && queue.find((waiter) => waiter.state === "attached");
   const queued = waiters ? `The queue has ${plural(waiters, "waiter")}.` : "Nobody is waiting.";
   return {
     path: "release",
     parameters: { key, token: ticket.token },
-    title: `End the ticket of ${client(ticket).name}?`,
-    text: `It loses ${ticket.keys.map(readable).join(", ")} at once, even if it is still working. ${next ? `${client(next).name} is next in the queue.` : queued}`,
+    title: `End the ticket of ${isolated(client(ticket).name)}?`,
+    text: `It loses ${ticket.keys.map(readable).join(", ")} at once, even if it is still working.${others} ${next ? `${isolated(client(next).name)} is next in the queue.` : queued}`,
     button: "End ticket",
     isDanger: true,
   };

@@ -30,13 +30,23 @@ export function duration(seconds) {
   return `${Math.floor(whole / size)} ${name}${more ? ` ${more} ${rest[0]}` : ""}`;
 }
 
+// Invisible characters and unusual spaces. A joiner is fine inside a word that may need it.
+const DECEPTIVE = /(?<=[^ -~])[\u200c\u200d](?=[^ -~])|((?! )[\p{Cf}\p{Zs}])/gu;
+const escaped = (character) => encodeURIComponent(character).toLowerCase().replaceAll("%", "\\x");
+
+// Keeps a name in a right-to-left script from reordering the plain text around it.
+export const isolated = (name) => (/[^ -~]/.test(name) ? `\u2068${name}\u2069` : name);
+
+// Says how a ticket or a waiter shares its key.
+export const sharing = ({ limit, shared }) => (shared ? "reader" : limit > 1 ? `limit ${count(limit)}` : "exclusive");
+
 // Splits a label such as "checkout-api-2;python/0.1.0" into the client's name and its language.
 export function client(item) {
-  const label = readable(item.label);
+  const label = readable(item.label).replace(DECEPTIVE, (found, hidden) => (hidden ? escaped(found) : found));
   const at = label.lastIndexOf(";");
   if (at < 0) return { name: label || `client ${item.client}`, language: "" };
   const [language] = label.slice(at + 1).split("/");
-  return { name: label.slice(0, at), language: LANGUAGES[language] ?? language };
+  return { name: label.slice(0, at), language: Object.hasOwn(LANGUAGES, language) ? LANGUAGES[language] : language };
 }
 
 const NEXT = String.raw`\\x[89ab].`;

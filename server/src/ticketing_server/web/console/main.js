@@ -15,7 +15,10 @@ const $ = (id) => document.getElementById(id);
 
 let server = null;
 let data = null;
-let pages = [{ after: "", passed: 0 }];
+// For each list, the pages up to the current one. A key's holders are the only second list in a view.
+const firstPages = () => ({ main: [{ after: "", passed: 0 }], holders: [{ after: "", passed: 0 }] });
+const currentPages = () => ({ main: pages.main.at(-1), holders: pages.holders.at(-1) });
+let pages = firstPages();
 let shown = null;
 let run = 0;
 let timer = 0;
@@ -44,10 +47,10 @@ function route() {
 }
 
 async function load({ view, key }) {
-  const { after } = pages.at(-1);
+  const { main: { after }, holders } = currentPages();
   if (view === "overview") return query("keys");
   if (view === "keys") return search(after);
-  return view === "key" ? query("key", { key, after: after || 0 }) : {};
+  return view === "key" ? query("key", { key, after: after || 0, holders_after: holders.after || 0 }) : {};
 }
 
 async function refresh() {
@@ -57,7 +60,7 @@ async function refresh() {
   try {
     const [status, found] = await Promise.all([query("overview"), load(to)]);
     if (mine !== run) return;
-    [server, data, shown, answeredAt] = [status, found, pages.at(-1), Date.now()];
+    [server, data, shown, answeredAt] = [status, found, currentPages(), Date.now()];
     draw(to);
   } catch (error) {
     if (mine !== run) return;
@@ -74,7 +77,7 @@ function draw(to) {
   const content = {
     overview: () => views.overview(server, data),
     keys: () => views.keys(server, data, searched()),
-    key: () => views.key(server, data, pages.at(-1).passed),
+    key: () => views.key(server, data, shown.main.passed, shown.holders.passed),
     cluster: () => views.cluster(server),
   }[to.view]();
   update($("view"), content);
@@ -144,25 +147,33 @@ function show(answer) {
 }
 
 function toFirstPage() {
-  pages = [{ after: "", passed: 0 }];
+  pages = firstPages();
+}
+
+function nextPage(list) {
+  const [after, items] = list === "holders" ? [data.holders_after, data.holders] : [data.after, data.queue ?? data.keys];
+  pages[list].push({ after, passed: shown[list].passed + items.length });
 }
 
 const HANDLERS = {
-  previous: () => pages.pop(),
-  next: () => pages.push({ after: data.after, passed: pages.at(-1).passed + (data.queue ?? data.keys).length }),
-  release: () => actions.confirm(actions.release(data, !shown.passed), show),
+  previous: ({ list }) => pages[list].pop(),
+  next: ({ list }) => nextPage(list),
+  release({ token }) {
+    const ticket = token ? data.holders.find((holder) => holder.token === token) : data.ticket;
+    actions.confirm(actions.release(data, ticket, !shown.main.passed), show);
+  },
   transfer: () => actions.confirm(actions.transfer(server), show),
   drain: () => actions.confirm(actions.drain(server), show),
 };
 
 $("view").addEventListener("click", (event) => {
-  const name = event.target.closest("[data-do]")?.dataset.do;
+  const { do: name, token } = event.target.closest("[data-do]")?.dataset ?? {};
   if (!name) return;
-  const turns = name === "previous" || name === "next";
+  const list = event.target.closest("[data-list]")?.dataset.list;
   // Until the next page arrives, the buttons still belong to the old one.
-  if (turns && shown !== pages.at(-1)) return;
-  HANDLERS[name]();
-  if (turns) refresh();
+  if (list && shown[list] !== pages[list].at(-1)) return;
+  HANDLERS[name]({ list, token });
+  if (list) refresh();
 });
 $("text").addEventListener("input", () => {
   toFirstPage();

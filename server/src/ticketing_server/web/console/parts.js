@@ -1,7 +1,7 @@
 // The parts that several views share.
 
 import { h } from "./dom.js";
-import { NONE, client, count, duration, readable } from "./format.js";
+import { NONE, client, count, duration, plural, readable } from "./format.js";
 
 export const keyHash = (key) => `#/keys/${encodeURIComponent(readable(key))}`;
 
@@ -13,7 +13,7 @@ export function keyLink(key) {
 export function clientName(item) {
   const { name, language } = client(item);
   return h("span", { class: "client", title: item.peer ? `${item.peer}, client ${item.client}` : `client ${item.client}` },
-    h("span", { class: "name" }, name),
+    h("bdi", { class: "name" }, name),
     language && h("span", { class: "tag" }, language),
     item.connected === false && h("span", { class: "tag bad" }, "disconnected"));
 }
@@ -37,12 +37,17 @@ const KEY_COLUMNS = [
   { title: "Oldest wait", kind: "number wide" },
 ];
 
+// Says how many hold a shared key. `limit` is the smallest among them.
+export function sharers({ holder_count, limit, shared }) {
+  return shared ? plural(holder_count, "reader") : `${count(holder_count)} of at most ${count(limit)}`;
+}
+
 export function keyTable(label, keys, isPaused) {
-  return table(label, KEY_COLUMNS, keys.map(({ key, ticket, waiters, waited_s }) => ({
+  return table(label, KEY_COLUMNS, keys.map(({ key, ticket, waiters, waited_s, ...row }) => ({
     key,
     cells: [
       keyLink(key),
-      ticket ? clientName(ticket) : h("span", { class: "dim" }, isPaused ? "unknown: grants are paused" : "nobody"),
+      ticket ? [clientName(ticket), ticket.limit !== 1 && h("span", { class: "tag shared" }, sharers(row))] : h("span", { class: "dim" }, isPaused ? "unknown: grants are paused" : "nobody"),
       ticket ? duration(ticket.held_s) : NONE,
       ticket ? duration(ticket.left_s) : NONE,
       waiters ? h("span", { class: "waiting" }, count(waiters)) : h("span", { class: "dim" }, "0"),
@@ -60,10 +65,11 @@ export function facts(pairs) {
 }
 
 // Buttons to the pages before and after this one. `passed` is the number of items before this page.
-export function pager({ passed, shown, total, noun, hasMore }) {
+// `list` names the list that the buttons turn.
+export function pager({ passed, shown, total, noun, hasMore, list = "main" }) {
   if (!passed && !hasMore) return null;
   const range = shown ? `${count(passed + 1)}–${count(passed + shown)} of ${count(total)} ${noun}` : `no more ${noun}`;
-  return h("div", { class: "pager", role: "group", "aria-label": "Pages" },
+  return h("div", { class: "pager", role: "group", "aria-label": `Pages of ${noun}`, "data-list": list },
     h("button", { "data-do": "previous", disabled: !passed }, "Previous"),
     h("span", {}, range),
     h("button", { "data-do": "next", disabled: !hasMore }, "Next"));

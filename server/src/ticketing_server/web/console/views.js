@@ -2,8 +2,8 @@
 
 import { chart } from "./chart.js";
 import { h } from "./dom.js";
-import { NONE, client, count, duration, plural, readable } from "./format.js";
-import { clientName, empty, facts, keyLink, keyTable, pager, table } from "./parts.js";
+import { NONE, client, count, duration, plural, readable, sharing } from "./format.js";
+import { clientName, empty, facts, keyLink, keyTable, pager, sharers, table } from "./parts.js";
 
 const last = (values) => values.at(-1) ?? null;
 
@@ -20,6 +20,12 @@ function figure(title, value, unit, more, drawing, marks = []) {
 // The server remembers lists of keys that take it long to make.
 const asOf = (age_s) => age_s > 2 && `, as of ${duration(age_s)} ago`;
 
+function ticketsNote({ knows_clients, connections, held_keys, shared_tickets }) {
+  const shared = shared_tickets > 0 && `${count(shared_tickets)} shared`;
+  if (!knows_clients) return shared || `for ${plural(held_keys, "key")}`;
+  return [shared && `${shared}, `, `${plural(connections, "client")} connected`];
+}
+
 export function overview(server, { keys, age_s }) {
   const { history } = server;
   const queued = keys.filter((row) => row.waiters).slice(0, 8);
@@ -31,14 +37,14 @@ export function overview(server, { keys, age_s }) {
         chart([{ values: history.requests_per_s, kind: "main" }, { values: history.grants_per_s, kind: "second" }], "Requests per second", count, history.interval_s), ["main", "second"]),
       figure("Wait for a key", duration(last(history.wait_p50_s)), "median", `99 % below ${duration(last(history.wait_p99_s))}`,
         chart([{ values: history.wait_p99_s, kind: "main" }, { values: history.wait_p50_s, kind: "second" }], "Wait for a key, 99th percentile", duration, history.interval_s), ["second", "main"]),
-      figure("Tickets", count(server.tickets), "held", server.knows_clients ? `${plural(server.connections, "client")} connected` : `for ${plural(server.held_keys, "key")}`,
+      figure("Tickets", count(server.tickets), "held", ticketsNote(server),
         chart([{ values: history.tickets, kind: "main" }], "Held tickets", count, history.interval_s)),
       figure("Waiters", count(server.waiters), "in queues", `longest queue: ${count(server.longest_queue)}`,
         chart([{ values: history.waiters, kind: "main" }], "Waiters", count, history.interval_s))),
     h("section", { class: "card list" },
       h("div", { class: "head" }, h("h2", {}, "Longest queues", asOf(age_s)), h("a", { href: "#/keys" }, "All keys")),
       queued.length ? keyTable("Longest queues", queued, server.grants_paused) : empty("Nobody is waiting", "As soon as clients wait for a key, you can see here who holds it."),
-      oldest && h("p", { class: "foot" }, "Longest wait: ", h("strong", {}, client(oldest).name), ` has been waiting for ${duration(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
+      oldest && h("p", { class: "foot" }, "Longest wait: ", h("strong", { dir: "auto" }, client(oldest).name), ` has been waiting for ${duration(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
   ];
 }
 
@@ -91,19 +97,47 @@ function holder(server, { key, ticket, waiters }) {
     server.actions_off && server.knows_clients && h("p", { class: "hint" }, `To end tickets here, ${server.actions_off}.`));
 }
 
-export function key(server, data, passed) {
-  const { queue, waiters, after } = data;
+const HOLDER_COLUMNS = [
+  { title: "Client", kind: "main" },
+  { title: "Token", kind: "address" },
+  { title: "Held for", kind: "number" },
+  { title: "Lease left", kind: "number" },
+];
+
+function holders(server, data, passed) {
+  const canEnd = !server.actions_off && server.knows_clients;
+  const end = (ticket) => h("button", { class: "danger", "data-do": "release", "data-token": ticket.token, "aria-label": `End ticket ${ticket.token}` }, "End ticket …");
+  return h("section", { class: "card list holders" },
+    h("div", { class: "head" }, h("h2", {}, `Held by ${sharers(data)}`), h("span", { class: "dim" }, "oldest first")),
+    table("Holders, oldest first", [...HOLDER_COLUMNS, ...(canEnd ? [{ title: "Action", kind: "action" }] : [])], data.holders.map((ticket) => ({
+      key: ticket.token,
+      cells: [
+        [clientName(ticket), h("span", { class: "tag shared" }, sharing(ticket))],
+        h("code", {}, ticket.token),
+        duration(ticket.held_s),
+        duration(ticket.left_s),
+        ...(canEnd ? [end(ticket)] : []),
+      ],
+    }))),
+    pager({ passed, shown: data.holders.length, total: data.holder_count, noun: "holders", hasMore: data.holders_after !== null, list: "holders" }),
+    server.actions_off && server.knows_clients && h("p", { class: "foot" }, `To end tickets here, ${server.actions_off}.`));
+}
+
+export function key(server, data, passed, holdersPassed) {
+  const { queue, waiters, after, ticket } = data;
+  const isShared = ticket !== null && ticket.limit !== 1;
+  const hasLimits = isShared || queue.some((waiter) => waiter.limit !== 1);
   return [
     h("nav", { "aria-label": "Breadcrumb", class: "crumbs" }, h("a", { href: "#/keys" }, "Keys"), " / "),
     h("h1", { class: "key" }, readable(data.key)),
-    holder(server, data),
+    isShared ? holders(server, data, holdersPassed) : holder(server, data),
     (queue.length || passed > 0) && h("section", { class: "card list" },
       h("div", { class: "head" }, h("h2", {}, `Queue of ${plural(waiters, "waiter")}`), h("span", { class: "dim" }, "next first")),
       table("Queue, next waiter first", QUEUE_COLUMNS, queue.map((waiter, place) => ({
         key: `${waiter.client}-${passed + place}`,
         cells: [
           count(passed + place + 1),
-          [clientName(waiter), AWAY[waiter.state] && h("span", { class: "tag bad" }, AWAY[waiter.state]), waiter.keys.length > 1 && h("span", { class: "dim" }, ` needs ${waiter.keys.length} keys`)],
+          [clientName(waiter), hasLimits && h("span", { class: "tag shared" }, sharing(waiter)), AWAY[waiter.state] && h("span", { class: "tag bad" }, AWAY[waiter.state]), waiter.keys.length > 1 && h("span", { class: "dim" }, ` needs ${waiter.keys.length} keys`)],
           duration(waiter.waited_s),
           waiter.left_s === null ? "never" : duration(waiter.left_s),
         ],
@@ -132,7 +166,8 @@ function nodes({ node }) {
   return table("Nodes", NODE_COLUMNS, node.members.map((member) => ({
     key: `${member.slot}-${member.kind}`,
     cells: [
-      [`Node ${member.slot}`, member.slot === node.slot && h("span", { class: "tag" }, "this node")],
+      [`Node ${member.slot}`, member.slot === node.slot && h("span", { class: "tag" }, "this node"),
+        member.blocks_upgrade && h("span", { class: "tag bad" }, "holds the upgrade back")],
       role(member),
       member.up ? "connected" : h("span", { class: "tag bad" }, "not connected"),
       h("code", {}, member.address || NONE),
@@ -154,6 +189,7 @@ export function cluster(server) {
         canAct && h("button", { class: "danger", "data-do": "drain" }, "Shut down …")),
       facts([
         ["Version", server.version],
+        ["Table version", count(server.table_version)],
         ["Mode", { memory: "memory: a restart forgets all tickets", durable: "durable: tickets are on disk", cluster: "cluster" }[mode]],
         ["Running for", duration(server.uptime_s)],
         ["Longest delay of a timer", duration(server.loop_lag_s)],
