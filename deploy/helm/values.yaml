@@ -20,6 +20,8 @@ secrets:
   # nodes know). By default, the chart creates both when you install it. Tools such as Argo CD render the chart without looking at your
   # cluster, and would create new secrets each time: set this name if you use one.
   existing: ""
+  # Whether the existing secret also has the key "access", with a key prefix for each name in "clients": see docs/operate/secrets.md.
+  access: false
 
 # Without an existing secret or an issuer, the servers don't use TLS.
 tls:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import ticketing.sync
 import yaml
 from containers import (
     DEPLOY,
@@ -206,6 +207,8 @@ def test_helm_accepts_the_values(form: Form, mode: str, is_external: bool, tmp_p
     form.fill(mode=mode, platform="helm", namespace="123", client_ca=True, external=is_external)
     hosts = hosts_of(mode, [*HOSTS[:4], "2001:DB8::1"]) if is_external else {}
     blocks = form.fill(image="registry.example:5000/locks", max_waiters="1_000", **hosts)
+    if is_external:
+        blocks = form.fill(teams="billing")
     (values := tmp_path / "values.yaml").write_text(blocks["values"])
     done = helm("lint", "--strict", str(CHART), "--values", str(values))
     assert done.returncode == 0, done.stdout
@@ -224,6 +227,7 @@ def test_helm_accepts_the_values(form: Form, mode: str, is_external: bool, tmp_p
     secrets = {name: tmp_path / name for name in ("ticketing-secrets", "ticketing-tls")}
     node = nodes_of(documents, loopback_addresses(SIZES[mode]), secrets, tmp_path)[-1]
     assert node.environment["TICKETING_MAX_WAITERS"] == "1_000"
+    assert ("TICKETING_ACCESS_FILE" in node.environment) == is_external
     given = [
         f"{name}={node.translate(text)}"
         for name, text in node.environment.items()
@@ -233,6 +237,28 @@ def test_helm_accepts_the_values(form: Form, mode: str, is_external: bool, tmp_p
     assert subprocess.run(["env", *given, program, "--check"], check=False).returncode == 0
     last = "[2001:db8::1]:5225" if is_external else "//ticketing.123.svc:5225"
     assert blocks["url"].endswith(last)
+
+
+@pytest.mark.usefixtures("program")
+@pytest.mark.parametrize("mode", ["memory", "durable"])
+def test_each_team_gets_a_secret_for_its_own_keys(form: Form, mode: str, tmp_path: Path) -> None:
+    form.fill(mode=mode)
+    for names in ("default", "a, a", "$(x)", "a" * 33):
+        assert form.fill(teams=names) == {}
+        assert form.problem("teams")
+    (host,) = loopback_addresses(1)
+    folder = f"s {AWKWARD}"
+    if mode != "memory":
+        form.fill(admin=False)
+    blocks = form.fill(teams="billing, shop", tls=False, folder=folder, **hosts_of(mode, [host]))
+    shell(blocks["secrets"], tmp_path)
+    with running([Pasted("0", host, [blocks["command-0"]], {}, {}, tmp_path / "0.log")]):
+        lock_with(blocks["client"], tmp_path)
+        secret = (tmp_path / folder / "team-billing").read_text().strip()
+        with ticketing.sync.connect(blocks["url"], secret=secret) as client:
+            client.acquire("billing/1").release()
+            with pytest.raises(ticketing.AuthError, match="billing/"):
+                client.acquire("shop/1")
 
 
 def test_ticketingd_gets_only_settings_that_it_has(form: Form, tmp_path: Path) -> None:

@@ -47,6 +47,11 @@ def test_the_manifest_is_what_the_chart_renders() -> None:
     assert MANIFEST.read_text() == current_manifest(), "run: python deploy/tests/manifests.py"
 
 
+def test_an_access_file_needs_an_existing_secret() -> None:
+    done = helm("template", "ticketing", str(CHART), "--set", "secrets.access=true")
+    assert "secrets.access needs secrets.existing" in done.stderr
+
+
 def test_the_manifest_runs_a_cluster_with_tls(tmp_path: Path) -> None:
     documents = parse(MANIFEST.read_text())
     addresses = loopback_addresses(3)

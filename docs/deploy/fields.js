@@ -200,6 +200,14 @@ const GROUPS = [
         applies: (plan) => !plan.isDaemon,
       },
       {
+        name: "teams",
+        label: "Teams with their own keys",
+        type: "text",
+        hint: () => "Names, separated by commas. The team billing gets a secret that may use only keys that start with billing/.",
+        applies: (plan) => plan.accepts("access-file"),
+        check: checkTeams,
+      },
+      {
         name: "folder",
         label: "Folder for secrets and certificates",
         type: "text",

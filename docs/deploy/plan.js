@@ -45,6 +45,7 @@ class Plan {
     this.hasTls = Boolean(answers.tls);
     this.hasClientCa = this.hasTls && Boolean(answers["client-ca"]);
     this.hasAdmin = !this.isDaemon && Boolean(answers.admin);
+    this.teams = this.accepts("access-file") ? teamsOf(answers.teams ?? "") : [];
     this.hasHosts = this.platform !== "helm" || Boolean(answers.external);
     this.namespace = answers.namespace || "ticketing";
     this.image = answers.image || this.program;
@@ -110,6 +111,7 @@ class Plan {
     const peers = { "peer-tls-cert": "server.pem", "peer-tls-key": "server.key", "peer-tls-ca": "ca.pem" };
     return {
       ...this.secrets,
+      ...(this.teams.length > 0 && { "secret-file": "all-secrets", "access-file": "access" }),
       ...(this.hasTls && { "tls-cert": "server.pem", "tls-key": "server.key" }),
       ...(this.hasClientCa && { "tls-client-ca": "clients-ca.pem" }),
       ...(this.hasTls && this.isCluster && peers),

@@ -175,6 +175,7 @@ const SERVER = {
       "listen",
       "http-listen",
       "secret-file",
+      "access-file",
       "tls-cert",
       "tls-key",
       "tls-client-ca",

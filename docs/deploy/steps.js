@@ -61,6 +61,27 @@ function certifiedHosts(plan) {
   return [...new Set(hosts)];
 }
 
+/** @param {string} team */
+const teamFile = (team) => `team-${team}`;
+
+/**
+ * Returns the commands that list all secrets for the servers, and give each one its key prefix.
+ * @param {Plan} plan
+ */
+function accessLines(plan) {
+  /** @param {string} name */
+  const path = (name) => shellWord(`${workFolder(plan)}/${name}`);
+  const { "secret-file": all, "access-file": access = "" } = plan.files;
+  const named = [["default", plan.secrets["secret-file"]], ...plan.teams.map((team) => [team, teamFile(team)])];
+  const rules = ["default *", ...plan.teams.map((team) => `${team} ${team}/`)];
+  return [
+    "(umask 077; {",
+    ...named.map(([name, file]) => `  printf '${name} '; cat ${path(file)}`),
+    `} > ${path(all)})`,
+    `printf '%s\\n' ${rules.map(shellWord).join(" ")} > ${path(access)}`,
+  ];
+}
+
 /**
  * @param {Plan} plan
  * @returns {Step}
@@ -68,10 +89,11 @@ function certifiedHosts(plan) {
 function secretsStep(plan) {
   const folder = workFolder(plan);
   const lines = [`mkdir -p -m 700 ${shellWord(folder)}`];
-  for (const name of Object.values(plan.secrets)) {
+  for (const name of [...Object.values(plan.secrets), ...plan.teams.map(teamFile)]) {
     const file = shellWord(`${folder}/${name}`);
     lines.push(`test -s ${file} || (umask 077; openssl rand -hex 32 > ${file})`);
   }
+  if (plan.teams.length) lines.push(...accessLines(plan));
   const notes = ["Run this once."];
   if (plan.hasTls) {
     const hosts = certifiedHosts(plan).map((host) => ["--host", host]);
@@ -100,7 +122,9 @@ function clientStep(plan) {
   const lines = Object.entries(variables).map(([name, value]) => `export ${name}=${shellWord(value)}`);
   return {
     title: "Connect your clients",
-    text: "Every client library reads these variables. Give clients only the files that are named here.",
+    text:
+      "Every client library reads these variables. Give clients only the files that are named here." +
+      (plan.teams.length ? ` ${folder}/secret may use all keys, so give each team its own file instead, such as ${folder}/${teamFile(plan.teams[0])}.` : ""),
     blocks: [
       { id: "url", name: "Client URL", lines: [plan.url] },
       { id: "client", name: "Client variables", lines },
@@ -244,7 +268,8 @@ function composeSteps(plan) {
  * @returns {Step[]}
  */
 function helmSteps(plan) {
-  const { "secret-file": clients, "cluster-secret-file": nodes, ...others } = plan.secrets;
+  const { "secret-file": _, "cluster-secret-file": nodes, ...others } = plan.secrets;
+  const { "secret-file": clients, "access-file": access } = plan.files;
   const more = { ...others, ...(plan.hasClientCa && { "tls-client-ca": "clients-ca.pem" }) };
   const settings = {
     ...Object.fromEntries(Object.entries(more).map(([name, file]) => [name, `/etc/ticketing/secrets/${file}`])),
@@ -254,7 +279,7 @@ function helmSteps(plan) {
   const values = {
     nodes: plan.size,
     image: { repository: plan.image },
-    secrets: { existing: "ticketing-secrets" },
+    secrets: { existing: "ticketing-secrets", ...(access && { access: true }) },
     ...(plan.hasTls && { tls: { existing: "ticketing-tls" } }),
     ...(plan.hasHosts && { external: { serviceType: "LoadBalancer", addresses: plan.endpoints } }),
     settings: variablesOf(settings),
@@ -267,7 +292,7 @@ function helmSteps(plan) {
     ]);
   const lines = [
     `kubectl create namespace ${plan.namespace}`,
-    ...createSecret("ticketing-secrets", { clients, nodes, ...Object.fromEntries(Object.values(more).map((file) => [file, file])) }),
+    ...createSecret("ticketing-secrets", { clients, nodes, ...(access && { access }), ...Object.fromEntries(Object.values(more).map((file) => [file, file])) }),
     ...(plan.hasTls ? createSecret("ticketing-tls", { "tls.crt": "server.pem", "tls.key": "server.key", "ca.crt": "ca.pem" }) : []),
     `helm install ticketing deploy/helm --namespace ${plan.namespace} --values values.yaml`,
   ];

@@ -97,6 +97,21 @@ function checkFolder(text) {
 }
 
 /** @param {string} text */
+function teamsOf(text) {
+  return text.split(/[\s,]+/).filter(Boolean);
+}
+
+/** @param {string} text */
+function checkTeams(text) {
+  const teams = teamsOf(text);
+  if (!teams.every((team) => /^[a-z0-9][a-z0-9._-]{0,31}$/.test(team))) {
+    return "Each name must start with a lower-case letter or a digit, and have at most 32 of these, dots, hyphens and underscores.";
+  }
+  if (teams.includes("default")) return "The name default belongs to the secret that may use all keys.";
+  return new Set(teams).size < teams.length ? "A name appears twice." : "";
+}
+
+/** @param {string} text */
 function checkImage(text) {
   const part = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*";
   const isGood = new RegExp(`^(?:${part}:[0-9]+/)?${part}(?:/${part})*$`).test(text);

@@ -28,6 +28,9 @@
   "TICKETING_PEER_TLS_CA" "/etc/ticketing/tls/ca.crt"
 ) }}
 {{- end }}
+{{- if .Values.secrets.access }}
+{{- $_ := set $settings "TICKETING_ACCESS_FILE" "/etc/ticketing/secrets/access" }}
+{{- end }}
 {{- range $setting, $value := .Values.settings }}
 {{- $_ := set $settings $setting $value }}
 {{- end }}
