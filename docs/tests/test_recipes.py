@@ -149,8 +149,31 @@ def test_no_more_than_three_have_a_place(server: ServerThread, tmp_path: Path) -
     for program in programs:
         printed, _ = program.communicate(timeout=LONG)
         assert program.returncode == 0
-        assert len(re.findall(r"^page \d+ begins at converter/[012]$", printed, re.MULTILINE)) == 12
+        assert len(re.findall(r"^page \d+ begins$", printed, re.MULTILINE)) == 12
         assert len(re.findall(r"^page \d+ ends$", printed, re.MULTILINE)) == 12
+
+
+def test_a_reader_joins_another_and_the_writer_waits(server: ServerThread, tmp_path: Path) -> None:
+    (catalog := tmp_path / "catalog.txt").write_text("old prices")
+    with ticketing.sync.connect(server.url, secret=SECRET) as client:
+        with client.acquire("catalog", shared=True):
+            program = start(recipe("readers"), server, tmp_path)
+            wait_for_waiter(server)
+            assert catalog.read_text() == "old prices"
+        assert program.communicate(timeout=LONG) == ("old prices\n", None)
+    assert catalog.read_text() == "new prices"
+
+
+def test_the_leader_is_found_by_its_name(server: ServerThread, tmp_path: Path) -> None:
+    def found() -> str:
+        return start(recipe("discovery"), server, tmp_path).communicate(timeout=LONG)[0]
+
+    assert found() == "no leader is connected\n"
+    with (
+        ticketing.sync.connect(server.url, secret=SECRET, name="10.0.0.7:8080") as client,
+        client.acquire("invoices/leader"),
+    ):
+        assert found() == "10.0.0.7:8080\n"
 
 
 def test_the_client_written_in_an_afternoon(server: ServerThread, tmp_path: Path) -> None:

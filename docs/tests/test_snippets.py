@@ -152,12 +152,30 @@ def test_the_scripts_of_the_shell_page_run(tmp_path: Path) -> None:
 
 
 def test_the_fencing_statement_rejects_an_older_token() -> None:
-    (statement,) = blocks("docs/fencing.md", "sql")
+    statement, _, _ = blocks("docs/fencing.md", "sql")
     database = sqlite3.connect(":memory:")
     database.execute("CREATE TABLE orders AS SELECT 1 AS id, 'new' AS state, 0 AS fence")
     changed = [database.execute(statement, {"id": 1, "token": n}).rowcount for n in (42, 42, 41)]
     database.close()
     assert changed == [1, 1, 0]
+
+
+def test_readers_reject_only_writers_and_writers_everyone() -> None:
+    _, read, write = blocks("docs/fencing.md", "sql")
+    database = sqlite3.connect(":memory:")
+    database.execute("CREATE TABLE catalog AS SELECT 1 AS id, 5 AS price, 0 AS written, 0 AS seen")
+
+    def reads(token: int) -> list[tuple[int]]:
+        return database.execute(read, {"id": 1, "token": token}).fetchall()
+
+    def writes(token: int) -> int:
+        return database.execute(write, {"id": 1, "token": token, "price": token}).rowcount
+
+    assert reads(43) == reads(41) == [(5,)]
+    assert [writes(token) for token in (42, 45, 45, 44)] == [0, 1, 1, 0]
+    assert [reads(token) for token in (43, 45, 46)] == [[], [(45,)], [(45,)]]
+    assert writes(45) == 0
+    database.close()
 
 
 def test_the_python_fake_runs() -> None:
