@@ -5,15 +5,20 @@ import static io.github.ticketingproject.TestServer.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.integration.TicketingLock;
 import io.github.ticketingproject.integration.TicketingLockRegistry;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.util.ConcurrentModificationException;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
@@ -148,6 +153,28 @@ class SpringIntegrationTest {
                 assertThatThrownBy(way).isInstanceOf(CannotAcquireLockException.class);
             }
         }
+    }
+
+    @Test
+    void aWaitThatEndsInAnOutageIsNoConflictOnAServerWithoutInspect() throws Exception {
+        AtomicBoolean isAway = new AtomicBoolean(true);
+        InvocationHandler old =
+                (proxy, method, arguments) -> {
+                    if (method.getName().equals("inspect")) {
+                        throw new TicketingException(Kind.INVALID_ARGUMENT, "too old");
+                    }
+                    if (isAway.getAndSet(false)) {
+                        var timeout = new TicketingException(Kind.TIMEOUT, "no server");
+                        return CompletableFuture.failedFuture(timeout);
+                    }
+                    return method.invoke(client, arguments);
+                };
+        Class<?>[] types = {TicketingClient.class};
+        Object proxy = Proxy.newProxyInstance(getClass().getClassLoader(), types, old);
+        TicketingLock first = new TicketingLockRegistry((TicketingClient) proxy).obtain(name);
+        assertThat(first.tryLock(10, TimeUnit.MILLISECONDS)).isTrue();
+        assertThat(elsewhere(first::tryLock).get()).isFalse();
+        first.unlock();
     }
 
     @Test

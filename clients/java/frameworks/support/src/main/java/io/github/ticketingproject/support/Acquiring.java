@@ -89,8 +89,7 @@ public final class Acquiring {
             if (e.kind() != Kind.INVALID_ARGUMENT) {
                 throw e;
             }
-            client.ping(); // A server of protocol version 4 can only show that it responds.
-            return true;
+            return false; // The server is too old to tell, so only another try can.
         }
         if (seen.holderCount() == 0 && !seen.pausedFor().isZero()) {
             long pausedMs = seen.pausedFor().toMillis();
