@@ -130,3 +130,14 @@ def test_a_refusal_fails_only_its_call(code: int, kind: str) -> None:
         rig.error(code, call.request.id, b"because")
         assert (call.waiter.kind, "because" in str(call.waiter.error)) == (kind, True)
     assert (rig.disconnects, other.waiter.done) == ([], False)
+
+
+def test_a_forbidden_renewal_is_logged_once() -> None:
+    """No call fails, so only the log can say why the ticket is going to expire."""
+    rig = Rig().ready(keepalive_s=60)
+    rig.hold(lease=12, auto=True)
+    for seconds in (4, 1):
+        rig.at(seconds)
+        _, extend = only(rig.sent())
+        rig.error(c.ERROR_FORBIDDEN, extend["request_id"], b"only billing/")
+    assert rig.warnings() == ["could not renew the ticket for 'k': forbidden: only billing/"]

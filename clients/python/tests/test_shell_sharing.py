@@ -12,6 +12,7 @@ from codec import decode, encode
 from scripted import ScriptedServer, read_frame, welcome
 from shell import Run, finish, running, wait_until
 from ticketing import ConnectionFailedError, HeldError, Inspection, WaitTimeoutError
+from ticketing._cli.waiting import _holders
 from ticketing._conflicts import find_conflict
 from ticketing._inspection import inspection_of
 from ticketing.errors import caused_by
@@ -121,6 +122,14 @@ class _Answers:
 
 def held(*limits: int, paused_ms: int = 0) -> Inspection:
     return inspection_of(len(limits), 0, paused_ms, [(1, limit, 1, "") for limit in limits])
+
+
+def test_holders_without_a_name_are_counted() -> None:
+    """`ticketing acquire` leaves such holders."""
+    assert _holders({"k": held(1)}) == "it is held by a client that is not connected"
+    assert _holders({"k": held(2, 2)}) == "it is held by 2 clients that are not connected"
+    mixed = inspection_of(3, 0, 0, [(1, 3, 1, label) for label in ("", "web;go/1", "")])
+    assert _holders({"k": mixed}) == "it is held by 'web' and 2 more"
 
 
 def test_a_pause_that_ends_before_the_inspection_is_no_conflict() -> None:

@@ -9,7 +9,7 @@ from ticketing._cli.outcomes import escaped, say, shown
 from ticketing._cli.requests import AcquireRequest, RunRequest
 from ticketing._conflicts import find_conflict, pause_text
 from ticketing._core.keys import Key
-from ticketing._inspection import Holder, Inspection
+from ticketing._inspection import Inspection
 from ticketing.errors import ConnectionFailedError, HeldError, TicketingError, WaitTimeoutError
 from ticketing.sync import Client, Ticket
 
@@ -65,16 +65,21 @@ def explain_or_retry(
 def _holders(found: Mapping[Key, Inspection]) -> str:
     parts = []
     for key, one in found.items():
-        if names := [_name(holder) for holder in one.holders[:_NAMES_MAX]]:
-            more = one.holder_count - len(names)
+        if one.holders:
             subject = "it" if len(found) == 1 else shown([key])
-            others = f" and {more} more" if more else ""
-            parts.append(f"{subject} is held by {', '.join(names)}{others}")
+            parts.append(f"{subject} is held by {_names(one)}")
     return "; ".join(parts)
 
 
-def _name(holder: Holder) -> str:
-    return shown([holder.name]) if holder.label else "a client that is not connected"
+def _names(found: Inspection) -> str:
+    names = [holder.name for holder in found.holders if holder.label][:_NAMES_MAX]
+    count, text = len(names), shown(names)
+    if not names:
+        count = len(found.holders)
+        text = f"{count} clients that are" if count > 1 else "a client that is"
+        text += " not connected"
+    more = found.holder_count - count
+    return f"{text} and {more} more" if more else text
 
 
 def as_text(key: Key, found: Inspection) -> str:

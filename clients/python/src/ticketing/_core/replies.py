@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ticketing._core.deadlines import NS_PER_S
-from ticketing._core.effects import Effect, Notify
+from ticketing._core.effects import Effect, Log, Notify
 from ticketing._core.extending import Extending
 from ticketing._core.handshake import said
-from ticketing._core.records import ACQUIRES, Purpose
+from ticketing._core.records import ACQUIRES, HeldTicket, Purpose
 from ticketing._core.requests import RequestTable
 from ticketing._core.settings import CoreSettings
 from ticketing._core.tickets import TicketDesk, name_of
@@ -60,6 +60,8 @@ class ReplyReading:
         self._tickets = tickets
         self._extending = extending
         self._effects = effects
+        self._refused_token: int | None = None
+        """The newest ticket whose forbidden renewal was logged."""
         self.readers: dict[int, Callable[[Reply, int], bool | None]] = {
             c.REPLY_GRANTED: self._granted,
             c.REPLY_TIMED_OUT: self._timed_out,
@@ -163,10 +165,19 @@ class ReplyReading:
             if not request.settled:
                 self._tickets.release_ended(request, error, now_ns)
         elif request.op == c.OP_EXTEND and request.ticket is not None:
+            if code == c.ERROR_FORBIDDEN and request.purpose is not Purpose.CALLER:
+                self._log_refused_renewal(request.ticket, error)
             self._extending.failed(request, error, now_ns)
         else:
             self._requests.settle(request, None, error)
         return bool(code == c.ERROR_BAD_FRAME)
+
+    def _log_refused_renewal(self, ticket: HeldTicket, error: TicketingError) -> None:
+        """Say why a ticket is going to expire, but not again at each retry."""
+        if self._refused_token is None or ticket.token > self._refused_token:
+            self._refused_token = ticket.token
+            text = f"could not renew the ticket for {name_of(ticket)}: {error}"
+            self._effects.append(Log("warning", text))
 
 
 _ABOUT_A_REQUEST: dict[int, type[TicketingError]] = {
