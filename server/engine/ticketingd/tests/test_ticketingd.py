@@ -224,7 +224,9 @@ def test_files_that_contradict_each_other(
     assert SECRET not in done.stderr
 
 
-def test_a_malformed_access_file_keeps_the_old_rules(start: Start, tmp_path: Path) -> None:
+def test_a_malformed_access_file_keeps_the_old_rules_and_a_missing_rule_refuses(
+    start: Start, tmp_path: Path
+) -> None:
     (secrets := tmp_path / "secrets").write_text(f"team {SECRET}\n")
     (rules := tmp_path / "rules").write_text("team a\nformer *\n")
     server = start(secret_file=str(secrets), access_file=str(rules))
@@ -234,6 +236,11 @@ def test_a_malformed_access_file_keeps_the_old_rules(start: Start, tmp_path: Pat
     lock_once(server.url, secret=SECRET)
     with pytest.raises(ticketing.AuthError, match="forbidden"):
         lock_once(server.url, secret=SECRET, key_prefix="b")
+    rules.write_text("former *\n")
+    eventually(lambda: "the secret 'team' has no rule" in server.log)
+    with pytest.raises(ticketing.AuthError, match="no rule"):
+        lock_once(server.url, secret=SECRET)
+    eventually(lambda: re.search("forbidden .* secret=team", server.log))
 
 
 @pytest.mark.parametrize("style", ["text", "json"])

@@ -8,7 +8,7 @@ use ticketing_table::constants_gen::*;
 use super::connection::{Identity, State};
 use super::Engine;
 use crate::frames::{Hello, Refusal};
-use crate::log::Level;
+use crate::log::{Level, Value};
 use crate::settings::secrets::Secret;
 
 impl<S> Engine<S> {
@@ -38,7 +38,8 @@ impl<S> Engine<S> {
         let prefix = match self.prefix_for(client, &secret) {
             Ok(prefix) => prefix,
             Err(text) => {
-                self.refuse(slot, Refusal::new(ERROR_FORBIDDEN, text), now);
+                let who = vec![("label", Value::text(&label)), ("secret", Value::text(&secret.name))];
+                self.refuse_naming(slot, Refusal::new(ERROR_FORBIDDEN, text), who, now);
                 return false;
             }
         };

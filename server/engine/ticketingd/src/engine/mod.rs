@@ -20,7 +20,7 @@ use ticketing_table::table::{Table, MS};
 use self::connection::Identity;
 pub use self::connection::{Connection, State};
 use crate::frames::{self, Refusal, NONCE_BYTES, SHARING_PROTOCOL};
-use crate::log::{Level, Log, Value};
+use crate::log::{Fields, Level, Log, Value};
 use crate::settings::secrets::Secret;
 use crate::settings::Limits;
 use crate::SECOND;
@@ -220,6 +220,11 @@ impl<S> Engine<S> {
     // Closing
 
     fn refuse(&mut self, slot: u32, refusal: Refusal, now: u64) {
+        self.refuse_naming(slot, refusal, Vec::new(), now);
+    }
+
+    /// Refuse a connection, and add these fields to the log line.
+    fn refuse_naming(&mut self, slot: u32, refusal: Refusal, more: Fields, now: u64) {
         let connection = &self.connections[slot];
         if connection.is_closing() {
             return;
@@ -235,7 +240,7 @@ impl<S> Engine<S> {
             _ => Some(Level::Warning),
         };
         if let Some(level) = level {
-            self.log.limited(now, level, reason, &refusal.text, || connection.fields());
+            self.log.limited(now, level, reason, &refusal.text, || [connection.fields(), more].concat());
         }
         self.end(slot, reason, refusal.frame(), now);
     }
