@@ -96,7 +96,9 @@ def test_the_command_shows_limits_only_for_shared_keys(capsys: Capture) -> None:
     held = json.loads(output(capsys, "tickets", "--json", "--limit", "3"))["tickets"]
     assert limits(held) == [(1, False), (None, True), (5, False)]
     status = output(capsys, "status")
-    assert re.search(rf"^tickets +4 of 5 keys, and {READERS + 3} shared$", status, re.MULTILINE)
+    assert re.search(
+        rf"^tickets +{READERS + 7}, of which {READERS + 3} are shared$", status, re.MULTILINE
+    )
     assert re.search(r"^table version +2$", status, re.MULTILINE)
 
 

@@ -248,7 +248,7 @@ def status_table(status: pb.StatusResponse) -> str:
 def _tickets_text(status: pb.StatusResponse) -> str:
     if not (shared := status.shared_tickets):
         return f"{status.tickets} of {status.held_keys} keys"
-    return f"{status.tickets - shared} of {status.held_keys - shared} keys, and {shared} shared"
+    return f"{status.tickets}, of which {shared} are shared"
 
 
 def _table_version_text(status: pb.StatusResponse) -> str:
