@@ -197,6 +197,10 @@ func (c *core) readError(reply *wire.Reply, nowNs int64) (leave bool, err error)
 			c.tickets.releaseEnded(r, refused, nowNs)
 		}
 	case r.op == wire.OpExtend && r.ticket != nil:
+		if reply.Code == wire.ErrorForbidden && r.purpose != forCaller && !r.ticket.refusalLogged {
+			r.ticket.refusalLogged = true
+			c.warn("could not renew the ticket for %s: %s", quoted(r.ticket.shownKeys), refused.text)
+		}
 		c.tickets.extendFailed(r, refused, nowNs)
 	default:
 		c.requests.fail(r, refused)

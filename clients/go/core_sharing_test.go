@@ -2,6 +2,7 @@ package ticketing
 
 import (
 	"encoding/binary"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -98,6 +99,22 @@ func TestARefusedCallLeavesTheConnectionOpen(t *testing.T) {
 		r.granted(3, 7, 0)
 		r.succeeded(other)
 		r.expectSent()
+	}
+}
+
+func TestAForbiddenRenewalIsLoggedOnce(t *testing.T) {
+	r := readyRig(t)
+	req, _ := r.acquire(acquireOptions{lease: ptr(uint32(3000)), autoExtend: ptr(true)}, "k")
+	r.sent()
+	r.granted(req.id, 7, 0)
+	r.logs = nil
+	for _, id := range []uint64{2, 3} {
+		r.pass(time.Second)
+		r.expectSent(fmt.Sprintf("extend key=k lease_ms=3000 request_id=%d token=7", id))
+		r.failed(id, wire.ErrorForbidden, "only billing/")
+	}
+	if want := []string{`could not renew the ticket for "k": forbidden: only billing/`}; !reflect.DeepEqual(r.logs, want) {
+		t.Fatal(r.logs)
 	}
 }
 

@@ -49,6 +49,8 @@ type heldTicket struct {
 	// queue.
 	extending *request
 	deferred  []*request
+	// refusalLogged is true once a forbidden renewal has been logged, so that retries stay quiet.
+	refusalLogged bool
 	// gone is true if no more requests will be sent for this ticket, either because the client has
 	// shut down or because the server reported that the ticket no longer exists.
 	gone         bool

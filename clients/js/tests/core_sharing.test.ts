@@ -89,6 +89,18 @@ test("REQ-VERSION-PENDING REQ-ERROR-FORBIDDEN: a refused call leaves the connect
   }
 });
 
+test("a forbidden renewal is logged once", () => {
+  const rig = new Rig().ready();
+  rig.hold("k", 7, { leaseMs: 3000, autoExtend: true });
+  for (let turn = 0; turn < 2; turn += 1) {
+    rig.pass(1000);
+    const [{ fields }] = rig.sent();
+    rig.refuse(ERROR_FORBIDDEN, Number(fields.request_id), "only billing/");
+  }
+  const text = "could not renew the ticket for 'k': forbidden: only billing/";
+  assert.deepEqual(rig.warnings(), [text]);
+});
+
 test("REQ-CONNECT-FORBIDDEN: forbidden instead of the welcome is an auth failure", () => {
   const rig = new Rig().open();
   rig.greet();

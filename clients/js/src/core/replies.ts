@@ -207,6 +207,10 @@ export class ReplyReading {
     if (request.op === OP_RELEASE && ticket) {
       if (!request.settled) this.tickets.releaseEnded(ticket, request, error, nowMs);
     } else if (request.op === OP_EXTEND && ticket) {
+      if (code === ERROR_FORBIDDEN && request.purpose !== "caller" && !ticket.isRefusalLogged) {
+        ticket.isRefusalLogged = true;
+        this.effects.log("warn", `could not renew the ticket for ${nameOf(ticket)}: ${said}`);
+      }
       this.tickets.extending.failed(ticket, request, error, nowMs);
     } else {
       this.requests.settle(request, undefined, error);

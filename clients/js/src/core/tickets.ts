@@ -63,6 +63,8 @@ export class HeldTicket {
   keptFor: object | undefined;
   /** The number of times the client has extended the ticket automatically. */
   renewals = 0;
+  /** True once a forbidden renewal has been logged, so that retries stay quiet. */
+  isRefusalLogged = false;
 
   constructor(
     readonly token: bigint,
