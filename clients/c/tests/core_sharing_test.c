@@ -138,6 +138,31 @@ static void a_refusal_fails_one_call_and_keeps_the_connection(void)
     rig_end(&rig);
 }
 
+static void a_forbidden_renewal_is_logged_once(void)
+{
+    struct rig rig;
+    connect_to(&rig, 5);
+    struct tk_call *call = rig_acquire(&rig, "k", 3000, TICKETING_DEFAULT, 1);
+    expect_frame(&rig, 'A', 1);
+    rig_reply(&rig, 'A', (uint64_t)1, 8, (uint64_t)7, 8, (uint64_t)0, 4, (uint64_t)0, 0);
+    rig.settings.logged = true;
+    for (uint64_t id = 2; id <= 3; id++) {
+        rig_wait(&rig, 1000);
+        expect_frame(&rig, 'X', id);
+        refuse(&rig, id, TICKETING_WIRE_ERROR_FORBIDDEN);
+    }
+    rig.settings.logged = false;
+    CHECK(!tk_list_is_empty(&rig.core->notices));
+    struct tk_notice *warning = TK_CONTAINER(rig.core->notices.next, struct tk_notice, node);
+    CHECK(warning->level == TICKETING_LOG_WARNING);
+    CHECK(strcmp(warning->text, "could not renew the ticket for \"k\": forbidden: why") == 0);
+    tk_list_remove(&warning->node);
+    tk_notice_free(warning);
+    CHECK(tk_list_is_empty(&rig.core->notices));
+    rig_free(call);
+    rig_end(&rig);
+}
+
 static void inspect_describes_each_holder(void)
 {
     static const char longest[] = "a;請求 1234567890123456789012345678901234567890123456789012;go";
@@ -216,6 +241,7 @@ int main(void)
     RUN(an_old_server_gets_no_new_call_but_the_calls_take_ids);
     RUN(a_reconnect_to_an_old_server_cancels_only_what_was_written);
     RUN(a_refusal_fails_one_call_and_keeps_the_connection);
+    RUN(a_forbidden_renewal_is_logged_once);
     RUN(inspect_describes_each_holder);
     RUN(an_inspect_outlives_a_malformed_reply_but_not_the_reply_timeout);
     RUN(a_label_is_fitted_to_the_version);

@@ -154,6 +154,7 @@ struct tk_ticket {
     struct tk_request *extending; /* the extend in flight, if any */
     struct tk_list deferred;      /* owned: extends queued behind the one in flight */
     bool gone;                    /* the server reported the ticket's end, so nothing more is sent for it */
+    bool refusal_logged;          /* a forbidden renewal was logged, so retries stay quiet */
     bool release_sent, release_over;
     ticketing_error *release_error;
     struct tk_list release_calls, loss_calls;

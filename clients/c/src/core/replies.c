@@ -130,6 +130,16 @@ static const char *read_holders(struct tk_core *core, const struct tk_reply *rep
     return NULL;
 }
 
+/* If the request is an automatic renewal, says why its ticket is going to expire. */
+static void log_refused_renewal(struct tk_core *core, const struct tk_request *request, const char *text)
+{
+    struct tk_ticket *ticket = request->ticket;
+    if (request->op != TICKETING_OP_EXTEND || request->purpose == TK_FOR_CALLER || !ticket || ticket->refusal_logged)
+        return;
+    ticket->refusal_logged = true;
+    tk_log(core, TICKETING_LOG_WARNING, "could not renew the ticket for %s: %s", tk_quote(ticket->keys).text, text);
+}
+
 static const char *read_error(struct tk_core *core, const struct tk_reply *reply, int64_t now_ns, bool *leave)
 {
     if (reply->code == TICKETING_WIRE_ERROR_NOT_SERVING) {
@@ -147,6 +157,8 @@ static const char *read_error(struct tk_core *core, const struct tk_reply *reply
     char text[400];
     tk_said(reply, text, sizeof text);
     ticketing_error error = tk_error(tk_wire_error_status(reply->code), "%s", text);
+    if (reply->code == TICKETING_WIRE_ERROR_FORBIDDEN)
+        log_refused_renewal(core, request, text);
     if (request->op == TICKETING_OP_RELEASE && !request->is_settled)
         tk_release_ended(request, &error, now_ns);
     else if (request->op == TICKETING_OP_EXTEND && request->ticket)

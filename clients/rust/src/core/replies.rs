@@ -2,7 +2,7 @@
 
 use super::arguments::{quoted, sanitised};
 use super::effects::Value;
-use super::requests::{Purpose, ACQUIRES, ANY};
+use super::requests::{Purpose, RequestKey, ACQUIRES, ANY};
 use super::{Broken, Core};
 use crate::errors::{Error, Kind, LostReason};
 use crate::holders::{Holder, Inspection};
@@ -15,6 +15,7 @@ use crate::wire::constants_gen::{
 use crate::wire::replies::{check_drop_reason, parse_holders, Reply};
 use crate::wire::SHARING_VERSION;
 use std::time::Duration;
+use tracing::Level;
 
 impl Core {
     /// Processes one reply and returns whether the client must reconnect. Fails if the reply
@@ -139,6 +140,9 @@ impl Core {
         };
         let key = self.answered(reply.id, ANY)?;
         let refused = Error::new(kind, said(reply.code, reply.tail));
+        if reply.code == ERROR_FORBIDDEN {
+            self.log_refused_renewal(key, &refused);
+        }
         let request = &self.requests[key];
         match request.op {
             OP_RELEASE if request.settled => {}
@@ -147,6 +151,18 @@ impl Core {
             _ => self.fail(key, refused),
         }
         Ok(reply.code == ERROR_BAD_FRAME)
+    }
+
+    /// If the request is an automatic renewal, says why its ticket is going to expire.
+    fn log_refused_renewal(&mut self, key: RequestKey, refused: &Error) {
+        let request = &self.requests[key];
+        let Some(ticket) = request.ticket else { return };
+        let held = &mut self.tickets[ticket];
+        if request.op == OP_EXTEND && request.purpose != Purpose::Caller && !held.refusal_logged {
+            held.refusal_logged = true;
+            let text = format!("could not renew the ticket for {}: {}", quoted(&held.shown_keys), refused.text());
+            self.log(Level::WARN, text);
+        }
     }
 }
 

@@ -77,6 +77,8 @@ pub(crate) struct Held {
     /// The extend request in flight, if any. Requests in `deferred` wait for it to finish.
     pub(super) extending: Option<RequestKey>,
     pub(super) deferred: VecDeque<RequestKey>,
+    /// Set once a forbidden renewal has been logged, so that retries stay quiet.
+    pub(super) refusal_logged: bool,
     /// Set if the client has shut down, or if the server has reported that the ticket no longer
     /// exists. In either case, no more requests are sent for the ticket.
     pub(super) gone: bool,
@@ -165,6 +167,7 @@ impl Core {
             extend_ns: NEVER,
             extending: None,
             deferred: VecDeque::new(),
+            refusal_logged: false,
             gone: false,
             release: Release::NotAsked,
             release_error: None,

@@ -99,6 +99,18 @@ fn a_refusal_fails_one_call_and_keeps_the_connection() {
 }
 
 #[test]
+fn a_forbidden_renewal_is_logged_once() {
+    let (mut rig, _) = Rig::hold(None);
+    rig.logs.clear();
+    for (id, ms) in [(2, 10_000), (3, 1_000)] {
+        rig.pass(ms);
+        assert!(rig.written().iter().any(|frame| frame.starts_with("extend")));
+        rig.refuse(id, ERROR_FORBIDDEN.into());
+    }
+    assert_eq!(rig.logs, ["could not renew the ticket for \"k\": forbidden: why"]);
+}
+
+#[test]
 fn forbidden_instead_of_a_welcome_is_an_auth_error() {
     let mut rig = Rig::new(vec![host("a")]);
     rig.receive(&[&b"TICKET\x04\x05\x00\xff"[..], &[7; 16]].concat());
