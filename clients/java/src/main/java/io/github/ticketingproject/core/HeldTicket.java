@@ -56,6 +56,9 @@ public final class HeldTicket extends Alarm {
 
     final Deque<Request> deferred = new ArrayDeque<>();
 
+    /** True once a forbidden renewal has been logged, so that retries stay quiet. */
+    boolean isRefusalLogged;
+
     /**
      * True if no more requests will be sent for this ticket, either because the client has shut
      * down or because the server reported that the ticket no longer exists.

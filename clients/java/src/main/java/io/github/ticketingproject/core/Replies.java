@@ -10,6 +10,7 @@ import io.github.ticketingproject.wire.Checks;
 import io.github.ticketingproject.wire.Holders;
 import io.github.ticketingproject.wire.Malformed;
 import io.github.ticketingproject.wire.Reply;
+import java.lang.System.Logger.Level;
 import java.util.Map;
 
 /** Handles server replies by updating the corresponding request or ticket. */
@@ -153,10 +154,23 @@ final class Replies {
                 core.releasing.ended(request, failure, nowNs);
             }
         } else if (request.op == OP_EXTEND && request.ticket != null) {
+            if (reply.code() == ERROR_FORBIDDEN && request.purpose != Purpose.CALLER) {
+                logRefusedRenewal(request.ticket, failure);
+            }
             core.extending.failed(request, failure, nowNs);
         } else {
             core.requests.fail(request, failure);
         }
         return reply.code() == ERROR_BAD_FRAME;
+    }
+
+    /** Says why a ticket is going to expire. */
+    private void logRefusedRenewal(HeldTicket ticket, Failure failure) {
+        if (!ticket.isRefusalLogged) {
+            ticket.isRefusalLogged = true;
+            String keys = Arguments.quoted(ticket.shownKeys);
+            String text = "could not renew the ticket for " + keys + ": " + failure.text();
+            core.effects.log(Level.WARNING, text);
+        }
     }
 }

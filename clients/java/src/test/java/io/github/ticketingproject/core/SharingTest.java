@@ -120,6 +120,18 @@ class SharingTest {
     }
 
     @Test
+    void aForbiddenRenewalIsLoggedOnce() {
+        rig.held(null);
+        for (long id = 2; id <= 3; id++) {
+            rig.pass(id == 2 ? 10_000 : 1_000);
+            assertEquals(List.of("X " + id + " 7 30000 k"), rig.sent());
+            rig.reply('E', id, (byte) 11, (byte) 'n', (byte) 'o');
+        }
+        String line = "WARNING could not renew the ticket for \"k\": forbidden: no";
+        assertEquals(List.of(line), rig.warnings());
+    }
+
+    @Test
     void theWarningKnowsAnOlderTicketForTheSameKey() {
         acquire(null, true);
         Outcome younger = acquire(null, true);
