@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Linq;
+using System.Text;
 using Ticketing.Core;
 using Xunit;
 
@@ -14,6 +15,20 @@ namespace Ticketing.Tests
 
         private string[] Warnings =>
             rig.Effects.OfType<LogLine>().Where(line => line.Level == TraceLevel.Warning).Select(line => line.Text).ToArray();
+
+        [Fact]
+        public void AForbiddenRenewalIsLoggedOnce()
+        {
+            rig.Held("k", 7);
+            var text = Encoding.ASCII.GetBytes("only billing/");
+            foreach (var ms in new[] { 10_000, 1_000 })
+            {
+                rig.Pass(ms);
+                var (_, extend) = rig.Sent().Single();
+                rig.Reply("error", ("request_id", extend["request_id"]), ("code", ConstantsGen.ErrorForbidden), ("text", text));
+            }
+            Assert.Equal("could not renew the ticket for \"k\": forbidden: only billing/", Warnings.Single());
+        }
 
         // REQ-BOUND-RELEASE REQ-BOUND-QUEUED
         [Fact]

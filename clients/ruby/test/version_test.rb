@@ -83,6 +83,17 @@ module Ticketing
       assert_predicate @core.link, :ready?
     end
 
+    def test_a_forbidden_renewal_is_logged_once
+      held
+      { 2 => 10_000, 3 => 1_000 }.each do |request_id, milliseconds|
+        advance(milliseconds)
+        assert_includes sent.map(&:first), 'extend'
+        reply(:error, request_id:, code: Constants::ERROR_FORBIDDEN, text: 'only billing/')
+      end
+      lines = drain.grep(Effects::LogLine).map { |line| [line.level, line.text] }
+      assert_equal [[:warn, 'could not renew the ticket for "k": forbidden: only billing/']], lines
+    end
+
     def test_the_warning_knows_every_ticket_of_a_key
       held(lease: 60, limit: 2)
       @core.tickets.release(held(token: 8, lease: 60, limit: 2), nil, @now)

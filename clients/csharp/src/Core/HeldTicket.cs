@@ -55,6 +55,9 @@ namespace Ticketing.Core
         /// down or because the server reported that the ticket is gone.</summary>
         internal bool IsGone { get; set; }
 
+        /// <summary>True once a forbidden renewal has been logged, so that retries stay quiet.</summary>
+        internal bool IsRefusalLogged { get; set; }
+
         internal Request? Release { get; set; }
         internal List<Call> ReleaseCalls { get; } = new List<Call>();
         internal Failure? ReleaseFailure { get; set; }

@@ -132,6 +132,8 @@ namespace Ticketing.Core
                 throw new MalformedException($"{Errors[reply.Code].Name} about request {reply.Id}");
             var request = Requests.Answered(reply.Id, one => true);
             var failure = new Failure(kind, Said(reply));
+            if (reply.Code == ErrorForbidden && request.Op == OpExtend && request.Purpose != Purpose.ForCaller)
+                LogRefusedRenewal(request.Ticket, failure);
             if (request.Op == OpExtend && request.Ticket != null)
                 Tickets.ExtendFailed(request, failure, nowNs);
             else if (request.Op != OpRelease)
@@ -139,6 +141,15 @@ namespace Ticketing.Core
             else if (!request.IsSettled)
                 Tickets.ReleaseEnded(request, failure, nowNs);
             return reply.Code == ErrorBadFrame;
+        }
+
+        /// <summary>Says why a ticket is going to expire. A request to adopt has no ticket.</summary>
+        private void LogRefusedRenewal(HeldTicket? ticket, Failure failure)
+        {
+            if (ticket == null || ticket.IsRefusalLogged)
+                return;
+            ticket.IsRefusalLogged = true;
+            Warn($"could not renew the ticket for {Arguments.Quoted(ticket.ShownKeys)}: {failure.Text}");
         }
 
         /// <summary>Formats a server error as a human-readable message.</summary>

@@ -103,12 +103,22 @@ module Ticketing
 
       request = @requests.answered(reply.id)
       error = kind.new(Core.said(reply.code, reply.tail))
+      log_refused_renewal(request, error) if reply.code == ERROR_FORBIDDEN
       if request.op == OP_RELEASE then @tickets.release_ended(request, error, now_ns) unless request.settled
       elsif request.op == OP_EXTEND && request.ticket then @tickets.extend_failed(request, error, now_ns)
       else
         @requests.fail(request, error)
       end
       reply.code == ERROR_BAD_FRAME
+    end
+
+    # If the request is an automatic renewal, says why its ticket is going to expire.
+    def log_refused_renewal(request, error)
+      ticket = request.ticket
+      return if request.op != OP_EXTEND || request.purpose == :caller || ticket.nil? || ticket.refusal_logged
+
+      ticket.refusal_logged = true
+      log(:warn, "could not renew the ticket for #{Arguments.quoted(ticket.shown_keys)}: #{error.message}")
     end
   end
 end

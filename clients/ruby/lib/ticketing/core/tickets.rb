@@ -21,6 +21,8 @@ module Ticketing
     # True if the client has shut down, or if the server has reported that the ticket no longer
     # exists. In either case, no more requests are sent for this ticket.
     attr_accessor :gone
+    # True once a forbidden renewal has been logged, so that retries stay quiet.
+    attr_accessor :refusal_logged
     # `release` is the ticket's release request, and `release_calls` lists the calls that are
     # waiting for it. `release_error` is set if the release fails.
     attr_accessor :release, :release_calls, :release_error
