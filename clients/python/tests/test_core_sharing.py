@@ -141,3 +141,14 @@ def test_a_forbidden_renewal_is_logged_once() -> None:
         _, extend = only(rig.sent())
         rig.error(c.ERROR_FORBIDDEN, extend["request_id"], b"only billing/")
     assert rig.warnings() == ["could not renew the ticket for 'k': forbidden: only billing/"]
+
+
+def test_a_forbidden_renewal_is_logged_for_an_older_ticket_too() -> None:
+    rig = Rig().ready(keepalive_s=60)
+    rig.hold(lease=13.5, auto=True, token=1)
+    rig.hold(lease=12, auto=True, token=2)
+    for seconds in (4, 0.5):
+        rig.at(seconds)
+        _, extend = only(rig.sent())
+        rig.error(c.ERROR_FORBIDDEN, extend["request_id"], b"only billing/")
+    assert len(rig.warnings()) == 2

@@ -132,6 +132,7 @@ class HeldTicket:
         "extending",
         "gone",
         "granted_ns",
+        "is_refusal_logged",
         "keys",
         "lease_ms",
         "listeners",
@@ -165,6 +166,7 @@ class HeldTicket:
         """The in-flight extend request, or None."""
         self.deferred: list[Request] = []
         """Explicit `extend` calls that are queued behind the in-flight extend request."""
+        self.is_refusal_logged = False
         self.lost_reason: LostReason | None = None
         self.gone = False
         """Whether the server reported that the ticket no longer exists.

@@ -60,8 +60,6 @@ class ReplyReading:
         self._tickets = tickets
         self._extending = extending
         self._effects = effects
-        self._refused_token: int | None = None
-        """The newest ticket whose forbidden renewal was logged."""
         self.readers: dict[int, Callable[[Reply, int], bool | None]] = {
             c.REPLY_GRANTED: self._granted,
             c.REPLY_TIMED_OUT: self._timed_out,
@@ -174,8 +172,8 @@ class ReplyReading:
 
     def _log_refused_renewal(self, ticket: HeldTicket, error: TicketingError) -> None:
         """Say why a ticket is going to expire, but not again at each retry."""
-        if self._refused_token is None or ticket.token > self._refused_token:
-            self._refused_token = ticket.token
+        if not ticket.is_refusal_logged:
+            ticket.is_refusal_logged = True
             text = f"could not renew the ticket for {name_of(ticket)}: {error}"
             self._effects.append(Log("warning", text))
 
