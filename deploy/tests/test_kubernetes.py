@@ -165,6 +165,7 @@ def values_with_one_change() -> list[tuple[str, dict[str, Any]]]:
     del defaults["upgradeWithDowntime"]
     others = {
         "nodes": 5,
+        "access": True,
         "pullPolicy": "Always",
         "imagePullSecrets": ["x"],
         "kind": "ClusterIssuer",
