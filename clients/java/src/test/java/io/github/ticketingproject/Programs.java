@@ -2,6 +2,7 @@ package io.github.ticketingproject;
 
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.reflect.Field;
 import java.net.URI;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -71,7 +72,31 @@ final class Programs {
         CompletableFuture<LostReason> lost = ticket.lost().toCompletableFuture();
         CompletableFuture<Ticket> waiting = client.acquireAsync("full-heap");
         long fullMs = 2 * TestServer.UNIT.toMillis();
+        Driver driver = ((ConnectedClient) client).driver();
+        Field crash = Driver.class.getDeclaredField("crash");
+        crash.setAccessible(true);
         Thread.sleep(1); // Links the call while there is still memory.
+        // On a busy machine, the client's threads may not run for a while.
+        while (crash.get(driver) == null) {
+            fillHeap();
+            Thread.sleep(fullMs);
+        }
+        ballast = null;
+        lost.get();
+        System.out.println("lost");
+        waiting.handle((value, error) -> error).get();
+        try {
+            client.ping();
+        } catch (TicketingException e) {
+            Throwable cause = e;
+            while (cause.getCause() != null) { // Linking a lambda wraps the error.
+                cause = cause.getCause();
+            }
+            System.out.println(e.kind() + " " + cause.getClass().getSimpleName());
+        }
+    }
+
+    private static void fillHeap() {
         int slots = 1 << 14;
         while (slots > 0) {
             try {
@@ -81,16 +106,6 @@ final class Programs {
             } catch (OutOfMemoryError e) {
                 slots /= 8;
             }
-        }
-        Thread.sleep(fullMs);
-        ballast = null;
-        lost.get();
-        System.out.println("lost");
-        waiting.handle((value, error) -> error).get();
-        try {
-            client.ping();
-        } catch (TicketingException e) {
-            System.out.println(e.kind() + " " + e.getCause().getClass().getSimpleName());
         }
     }
 
