@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ticketing_server.driver.environment import clean_environment
+from ticketing_server.testing import free_ports
 
 PLACEHOLDERS = ("/path/to/ticketing", "<this repository>")
 """The placeholders that READMEs use for the path to the user's clone of the repository."""
@@ -140,8 +141,8 @@ def _server(script: str, folder: Path, environment: Mapping[str, str]) -> Iterat
 
     Yields a dict containing the environment variable that tells clients the server's URL.
     """
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    # The script may build for minutes first, and an ephemeral port wouldn't stay free that long.
+    address = f"127.0.0.1:{free_ports(1)[0]}"
     own = {"TICKETING_LISTEN": address, "TICKETING_HTTP_LISTEN": "127.0.0.1:0"}
     log_path = folder.with_suffix(".log")
     with log_path.open("wb") as log:
