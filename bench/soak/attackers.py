@@ -425,7 +425,8 @@ def grant_many_readers(victim: Victim) -> None:
         writer = attacker.read_token()
         attacker.send(acquire_shared(2 + number, key, lease_ms) for number in range(READERS))
         attacker.send([release(writer, key)])
-        tokens, ended = [], 0
+        tokens: list[bytes] = []
+        ended = 0
         while len(tokens) < READERS or (ended < READERS and not turn % 2):
             op, body = attacker.read_frame()
             if op == c.REPLY_GRANTED:
