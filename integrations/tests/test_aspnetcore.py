@@ -18,6 +18,15 @@ def test_the_page_shows_the_application() -> None:
     assert f"```csharp\n{program}```" in (CLIENT / "aspnetcore/README.md").read_text()
 
 
+def test_the_page_adds_the_reference(tmp_path: Path) -> None:
+    page = (CLIENT / "aspnetcore/README.md").read_text()
+    line = page.partition("```sh\n")[2].partition("```")[0].replace("/path/to/ticketing", str(ROOT))
+    script = f"dotnet new web --no-restore --name App --output .\n{line}"
+    variables = {**os.environ, **toolchain("csharp")}
+    subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=variables, check=True)
+    assert "Ticketing.AspNetCore.csproj" in (tmp_path / "App.csproj").read_text()
+
+
 def test_two_instances(tmp_path: Path) -> None:
     variables = toolchain("csharp")
     if b"Microsoft.AspNetCore.App" not in subprocess.check_output(["dotnet", "--list-runtimes"]):

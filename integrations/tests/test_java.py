@@ -34,6 +34,16 @@ def test_two_instances(application: str, class_path: str, tmp_path: Path) -> Non
     check_pair([*java, f"example.{application}Application"], tmp_path)
 
 
+def test_the_adapters_install_as_the_pages_say(tmp_path: Path) -> None:
+    variables = {**os.environ, **toolchain("java")}
+    shutil.copytree(JAVA, tmp_path / "clients/java", ignore=shutil.ignore_patterns("target"))
+    for page in ("README.md", "frameworks/spring-boot/README.md"):
+        line = re.findall(r"^mvn .* install.*", (JAVA / page).read_text(), re.MULTILINE)[0]
+        command = line.replace("/path/to/ticketing", str(tmp_path))
+        subprocess.run(["bash", "-c", command], cwd=tmp_path, env=variables, check=True)
+    assert any(tmp_path.glob("clients/java/frameworks/spring-boot/target/*.jar"))
+
+
 @pytest.mark.parametrize(
     ("adapter", "application"),
     [("shedlock", "ShedLock"), ("spring-integration", "Registry"), ("spring-boot", "Boot")],
@@ -43,5 +53,9 @@ def test_the_page_quotes_the_application(adapter: str, application: str) -> None
     source = (JAVA / APPLICATIONS / f"{application}Application.java").read_text()
     snippets = re.findall(r"^```java\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     assert snippets
+    pom = (JAVA / "frameworks" / adapter / "pom.xml").read_text()
+    named = re.findall(r"<(?:groupId|artifactId|version)>.*", page)
+    assert len(named) == 3
+    assert all(element in pom for element in named)
     for snippet in snippets:
         assert " ".join(snippet.split()) in " ".join(source.split())
