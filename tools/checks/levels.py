@@ -186,9 +186,10 @@ class Levels:
         yield replace(pages, builds=frozenset(["javascript"]))
         server_suite = harness("ticketingd", f"--daemon={DAEMON}", "--suite=server")
         yield _daemon_part("conformance/ticketingd", server_suite)
+        tested = ("-pticketing-table", "-pticketingd")
         yield _daemon_part(
             "slow/ticketingd",
-            ("cargo", "test", ENGINE_MANIFEST, "--profile=checked", "-pticketingd"),
+            ("cargo", "test", ENGINE_MANIFEST, "--profile=checked", *tested),
             python("pytest", "-q", "-rfEs", "server/engine/ticketingd/tests"),
         )
         yield from task_parts("slow")

@@ -11,9 +11,9 @@ use crate::slab::{Slab, NONE};
 
 /// The maximum length of a key that is stored inline. A UUID string fits within this limit.
 const SHORT_BYTES: usize = 38;
-/// The initial capacity of each shard of the index. Lookups are fastest in a table that is mostly
-/// empty.
-const SHARD_ROOM: usize = 56;
+/// The number of keys that fit into the index before it is split.
+const INDEX_ROOM: usize = 7168;
+const RECENT: usize = 4096;
 
 /// A key's bytes. Short keys are stored inline, with no allocation.
 enum Key {
@@ -100,6 +100,9 @@ const _: () = assert!(size_of::<Names>() <= 16);
 pub struct Keys {
     slots: Slab<Slot>,
     index: Index<u32>,
+    /// The slots and index buckets of the keys that were added last, by token. Most tickets are soon
+    /// released, and this saves their lookup. An entry is only a hint, and may be stale.
+    recent: Box<[(u32, u32); RECENT]>,
     /// The hasher is randomly seeded to prevent hash-flooding attacks. The lock table is still
     /// deterministic, because its behaviour never depends on the index's iteration order.
     hasher: RandomState,
@@ -115,7 +118,8 @@ fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
 
 impl Keys {
     pub fn new() -> Self {
-        Keys { slots: Slab::new(), index: Index::new(SHARD_ROOM), hasher: RandomState::new() }
+        let recent = Box::new([(NONE, 0); RECENT]);
+        Keys { slots: Slab::new(), index: Index::new(INDEX_ROOM), recent, hasher: RandomState::new() }
     }
 
     /// The number of keys.
@@ -130,20 +134,20 @@ impl Keys {
     }
 
     pub fn find_or_add(&mut self, key: &[u8]) -> u32 {
-        self.add(key, |_| NONE).unwrap_or_else(|slot| slot)
+        self.add(key, 0, |_| NONE).unwrap_or_else(|slot| slot)
     }
 
-    /// Add a key, and return its new slot. `hold` gets the slot's number, and returns its ticket.
-    /// If the key has a slot already, return that as the error.
+    /// Add a key, and return its new slot. `hold` gets the slot's number, and returns its ticket,
+    /// which has this token. If the key has a slot already, return that as the error.
     #[inline(always)]
-    pub fn add(&mut self, key: &[u8], hold: impl FnOnce(u32) -> u32) -> Result<u32, u32> {
-        let Keys { slots, index, hasher } = self;
+    pub fn add(&mut self, key: &[u8], token: u64, hold: impl FnOnce(u32) -> u32) -> Result<u32, u32> {
+        let Keys { slots, index, recent, hasher } = self;
         let hash_of = |&slot: &u32| hash(hasher, slots[slot].key.bytes());
         match index.entry(hash(hasher, key), |&slot| slots[slot].key.bytes() == key, hash_of) {
             Entry::Occupied(entry) => Err(*entry.get()),
             Entry::Vacant(entry) => {
                 let number = slots.add(Slot { key: Key::EMPTY, ticket: NONE, queue: NONE });
-                entry.insert(number);
+                recent[token as usize % RECENT] = (number, entry.insert(number).bucket_index() as u32);
                 let slot = &mut slots[number];
                 slot.key.set(key);
                 slot.ticket = hold(number);
@@ -153,10 +157,16 @@ impl Keys {
     }
 
     /// Remove a key if `decide` returns true for its slot. Otherwise, return the key's slot number
-    /// or `NONE` as the error.
+    /// or `NONE` as the error. It is fastest if `token` is the one that was passed to `add`.
     #[inline(always)]
-    pub fn remove_if(&mut self, key: &[u8], decide: impl FnOnce(&Slot) -> bool) -> Result<Slot, u32> {
-        let (Keys { slots, index, hasher }, mut number) = (self, NONE);
+    pub fn remove_if(&mut self, key: &[u8], token: u64, decide: impl Fn(&Slot) -> bool) -> Result<Slot, u32> {
+        let (number, bucket) = self.recent[token as usize % RECENT];
+        if self.slots.get(number).is_some_and(|slot| slot.key.bytes() == key && decide(slot))
+            && self.index.remove_at(bucket as usize, |&slot| slot == number)
+        {
+            return Ok(self.slots.remove(number));
+        }
+        let (Keys { slots, index, hasher, .. }, mut number) = (self, NONE);
         let is_removed = index.remove_if(
             hash(hasher, key),
             |&slot| slots[slot].key.bytes() == key,
@@ -175,7 +185,7 @@ impl Keys {
 
     /// Remove a slot if its key has no holder and no waiters.
     pub fn settle(&mut self, number: u32) {
-        let Keys { slots, index, hasher } = self;
+        let Keys { slots, index, hasher, .. } = self;
         if slots.get(number).is_some_and(|slot| slot.ticket == NONE && slot.queue == NONE) {
             let hash_of = |&slot: &u32| hash(hasher, slots[slot].key.bytes());
             index.remove(hash_of(&number), |&other| other == number, hash_of);
@@ -208,5 +218,42 @@ impl std::ops::Index<u32> for Keys {
 impl std::ops::IndexMut<u32> for Keys {
     fn index_mut(&mut self, number: u32) -> &mut Slot {
         &mut self.slots[number]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(token: u64) -> Vec<u8> {
+        token.to_string().into()
+    }
+
+    #[test]
+    fn keys_are_found_and_removed_at_every_size() {
+        let mut keys = Keys::new();
+        for count in [10, RECENT as u64 + 10, 3 * INDEX_ROOM as u64, 10] {
+            for token in 0..count {
+                keys.add(&key(token), token, |_| token as u32).unwrap();
+            }
+            for token in (0..count).rev() {
+                assert_eq!(keys.remove_if(&key(token), token, |_| true).ok().unwrap().ticket, token as u32);
+                assert_eq!(keys.find(&key(token)), NONE);
+                assert!(token == 0 || keys.bytes(keys.find(&key(token / 2))) == key(token / 2));
+            }
+            assert_eq!(keys.len(), 0);
+        }
+    }
+
+    #[test]
+    fn a_hint_removes_only_the_key_that_was_asked_for() {
+        let mut keys = Keys::new();
+        let [first, second] = [1, 2].map(|token| keys.add(&key(token), token, |_| 0).unwrap());
+        assert_eq!(keys.remove_if(&key(3), 1, |_| true).err(), Some(NONE));
+        assert_eq!(keys.remove_if(&key(1), 1, |_| false).err(), Some(first));
+        // The second key has moved since its hint was written.
+        keys.recent[2].1 = keys.recent[1].1;
+        assert!(keys.remove_if(&key(2), 2, |_| true).is_ok());
+        assert_eq!((keys.find(&key(1)), keys.find(&key(2)), keys.get(second).is_some()), (first, NONE, false));
     }
 }

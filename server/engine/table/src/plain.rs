@@ -1,5 +1,5 @@
 //! The fast path: acquiring and releasing an exclusive key that nobody else wants. Each request
-//! needs one lookup of its key. See `apply` in `ticketing_server/table/python/lock_table.py`.
+//! needs at most one lookup. See `apply` in `ticketing_server/table/python/lock_table.py`.
 
 use crate::constants_gen::LEASE_MS_MAX;
 use crate::counts::{Answer, End, Op};
@@ -20,7 +20,7 @@ impl Table {
         if !is_allowed {
             return Err(self.keys.find(key));
         }
-        self.keys.add(key, |slot| {
+        self.keys.add(key, self.last_token + 1, |slot| {
             self.last_token += 1;
             let (link, token, deadline_ns) = (&mut self.links[link], self.last_token, now + lease_ms * MS);
             let (client, keys) = (link.client, Names::One(slot));
@@ -39,7 +39,7 @@ impl Table {
     /// `NONE` as the error. As in the Python table, this doesn't count towards the work budget.
     #[inline(always)]
     pub(crate) fn release_plain(&mut self, link: u32, command: &Command, key: &[u8], now: u64) -> Result<(), u32> {
-        let slot = self.keys.remove_if(key, |slot| {
+        let slot = self.keys.remove_if(key, command.word, |slot| {
             slot.queue == NONE && {
                 let ticket = &self.tickets[slot.ticket];
                 let is_its_own = ticket.token == command.word && ticket.client == self.links[link].client;

@@ -12,8 +12,8 @@ use crate::slab::{Slab, NONE};
 /// still has waiters.
 pub const ENDED: u64 = u64::MAX;
 
-/// The initial capacity of each shard of `Requests`, so that a few hundred waiters need no more.
-const SHARD_ROOM: usize = 14;
+/// The number of waiters that fit into the index of `Requests` before it is split.
+const INDEX_ROOM: usize = 1792;
 
 /// A connection, as the lock table sees it.
 pub struct Link {
@@ -183,7 +183,7 @@ pub struct Requests {
 
 impl Requests {
     pub fn new() -> Self {
-        Requests { firsts: Index::new(SHARD_ROOM), hasher: RandomState::new() }
+        Requests { firsts: Index::new(INDEX_ROOM), hasher: RandomState::new() }
     }
 
     pub fn first(&self, owner: Owner) -> Option<u32> {

@@ -16,6 +16,8 @@ use crate::table::{Table, Ticket};
 
 pub(crate) const GRANTS_PER_STEP: usize = 16;
 const FURTHER_GRANTS_PER_TURN: usize = 256;
+/// The number of shared tickets that fit into their index before it is split.
+const INDEX_ROOM: usize = 448;
 /// A reused `Holders` keeps room for this many distinct limits.
 const LIMITS_KEPT: usize = 4;
 
@@ -60,7 +62,7 @@ impl Sharing {
         Sharing {
             holders: Slab::new(),
             tickets: 0,
-            owners: Index::new(0),
+            owners: Index::new(INDEX_ROOM),
             hasher: RandomState::new(),
             pending: BTreeMap::new(),
             last_pending: 0,
