@@ -2,6 +2,7 @@
 //! the engine once, and writes once to each connection that has output.
 
 mod listener;
+mod pace;
 mod socket;
 pub mod system;
 pub mod threads;
@@ -18,6 +19,7 @@ use rustls::{ServerConfig, ServerConnection};
 use ticketing_table::table::MS;
 
 use self::listener::{Accepted, Listener};
+use self::pace::Pace;
 use self::socket::Socket;
 use self::system::clock_ns;
 use self::threads::Update;
@@ -106,6 +108,7 @@ pub struct Server {
     tls: Option<Arc<ServerConfig>>,
     watcher: (Sender<()>, Receiver<Update>),
     queues: Queues,
+    pace: Pace,
     buffer: Vec<u8>,
     due_ns: u64,
     tick_ns: u64,
@@ -137,6 +140,7 @@ impl Server {
             tls: tls.map(|tls| tls.config),
             watcher: threads::start_watching(settings.access.clone(), pems, move || _ = waker.wake()),
             queues: Queues::default(),
+            pace: Pace::default(),
             buffer: vec![0; PART_BYTES],
             due_ns: now,
             tick_ns: now + TICK_NS,
@@ -184,11 +188,12 @@ impl Server {
             self.tick(now);
         }
         self.read_handshakes(now);
-        self.read_clients(SHARED_BYTES / busy.max(1), now);
+        let bytes = self.read_clients(SHARED_BYTES / busy.max(1), now);
         self.accept(now);
         // A lease must not begin before its request was read.
         let now = clock_ns();
         self.due_ns = self.engine.end_turn(now).min(self.tick_ns);
+        self.pace.measured(bytes, clock_ns() - now);
         while let Some(slot) = self.engine.next_with_news() {
             self.write(slot, now);
         }
@@ -254,8 +259,10 @@ impl Server {
         }
     }
 
-    fn read_clients(&mut self, share_bytes: usize, now: u64) {
-        let (room, mut total) = (share_bytes.clamp(SMALL_READ_BYTES, self.engine.part_bytes()), 0);
+    /// Read from each queued client once, and return the number of bytes.
+    fn read_clients(&mut self, share_bytes: usize, now: u64) -> usize {
+        let part_bytes = self.engine.part_bytes().min(self.pace.part_bytes);
+        let (room, mut total) = (share_bytes.clamp(SMALL_READ_BYTES, part_bytes), 0);
         for _ in 0..self.queues.clients.len() {
             let Some(slot) = self.queues.clients.pop_front() else { break };
             total += self.read(slot, room, now);
@@ -263,6 +270,7 @@ impl Server {
                 break;
             }
         }
+        total
     }
 
     fn read_handshakes(&mut self, now: u64) {
