@@ -203,6 +203,16 @@ def test_requests_that_each_fill_an_entry_do_not_starve_a_quiet_client(
     assert quiet in [run.link for _ in range(entries_max) for run in queue.take(table)[0]]
 
 
+@pytest.mark.parametrize(("sets", "taken"), [(6, 6), (40, 27)])
+def test_few_requests_are_still_limited_by_their_cost(sets: int, taken: int) -> None:
+    queue, keys = TurnQueue(), b"\x10" + b"".join(b"\x02%02d" % key for key in range(16))
+    frame = pack(">BHQII", wire.ACQUIRE_SET, 16 + len(keys), 1, 0, 60_000) + keys
+    for number in range(sets):
+        queue.add(frames(Link(TERM, number, b"client%2d" % number), frame))
+    runs, work = queue.take(PythonTable(1))
+    assert (len(runs), work, queue.requests) == (taken, 19 * taken, sets - taken)
+
+
 def test_what_requests_cost_follows_from_the_table() -> None:
     """A request's estimated cost depends on the lock table's state.
 

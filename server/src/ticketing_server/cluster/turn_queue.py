@@ -95,9 +95,17 @@ class TurnQueue:
         Each client first gets a fixed quota of the entry's work budget. Any remaining budget goes
         to the oldest requests.
         """
+        afford = table.afford
+        if self.requests < SHARE_MAX and self.size < BYTES_MAX:
+            # Usually, all requests together cost less than one client's quota.
+            work = sum([afford(run, SHARE_MAX)[1] for run in self._runs])
+            if work < SHARE_MAX:
+                everything = list(self._runs)
+                self._runs.clear()
+                self.requests = self.size = 0
+                return everything, work
         taken: list[TurnRun] = []
         work = size = requests = 0
-        afford = table.afford
         for share in (SHARE_MAX, WORK_MAX):
             runs, room = self._runs, WORK_MAX - work
             late: list[TurnRun] = []
