@@ -50,6 +50,12 @@ _TURN_BYTES = 65_536
 
 This budget is shared among all busy connections. Small reads are exempt.
 """
+_READS_BEFORE_STRAGGLERS = range(8, 128)
+"""After this many reads in a turn, a node polls its sockets once more.
+
+Clients that got their replies together send their next requests almost together. Those that miss a
+log entry wait until it is committed. With more reads, the entry is large enough.
+"""
 _DRAIN_S = c.DRAIN_TIMEOUT_MS / 1000
 _REFUSED_FOR_FILES = (
     "a client was refused, because the server needs its remaining open files; raise LimitNOFILE"
@@ -189,8 +195,15 @@ class Server:
         """Start a processing cycle (turn) if none is in progress, and return its start time."""
         if not self.turn_ns:
             self.turn_ns = clock_ns()
-            self.loop.call_soon(self._end_turn)
+            self.loop.call_soon(self._end_turn if self._after_turn is None else self._read_again)
         return self.turn_ns
+
+    def _read_again(self) -> None:
+        """End a node's turn, after one more event loop iteration if more requests are likely."""
+        if self.reads in _READS_BEFORE_STRAGGLERS:
+            self.loop.call_soon(self._end_turn)
+        else:
+            self._end_turn()
 
     def _end_turn(self) -> None:
         self.turn_ns = self.reads = 0
