@@ -98,6 +98,7 @@ impl Batch {
         self.data.extend_from_slice(data);
         let end = self.data.len();
         let is_valid = loop {
+            at = wire::read_uniform(&self.data, at, &mut self.commands);
             match wire::frame(&self.data, at, end, may_share) {
                 Frame::Request(command, length) => {
                     self.commands.push(command);

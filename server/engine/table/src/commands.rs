@@ -100,27 +100,23 @@ impl Table {
     }
 
     #[inline(never)]
-    fn execute_run(&mut self, link: u32, commands: &[Command], data: &[u8], now: u64) {
+    fn execute_run(&mut self, link: u32, mut commands: &[Command], data: &[u8], now: u64) {
         let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
-        for command in commands {
-            if is_restricted && self.forbids(link, command, data) {
-                continue;
-            }
-            let key = command.tail(data);
-            match command.op {
-                wire::ACQUIRE if !self.is_behind => {
-                    let Err(slot) = self.acquire_plain(link, command, key, now) else { continue };
-                    if !self.acquire_one(link, command, key, slot, now) {
-                        return;
-                    }
+        let may_be_plain = link != NONE && !self.is_behind;
+        while !commands.is_empty() {
+            let (done, slot) = if may_be_plain { self.execute_plain(link, commands, data, now) } else { (0, None) };
+            let [command, rest @ ..] = &commands[done..] else { return };
+            let goes_on = match slot {
+                Some(slot) if command.op == wire::ACQUIRE => {
+                    self.acquire_one(link, command, command.tail(data), slot, now)
                 }
-                wire::RELEASE if !self.is_behind => {
-                    let Err(slot) = self.release_plain(link, command, key, now) else { continue };
+                Some(slot) => {
                     self.release(link, command.request_id, command.word, slot, now);
+                    true
                 }
-                _ if self.execute(link, command, data, now) => {}
-                _ => return,
-            }
+                None => (is_restricted && self.forbids(link, command, data)) || self.execute(link, command, data, now),
+            };
+            commands = if goes_on { rest } else { &[] };
         }
     }
 

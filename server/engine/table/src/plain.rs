@@ -1,57 +1,68 @@
-//! The fast path: acquiring and releasing an exclusive key that nobody else wants. Each request
-//! needs at most one lookup. See `apply` in `ticketing_server/table/python/lock_table.py`.
+//! The fast path: acquiring and releasing exclusive keys that nobody else wants. Each request needs
+//! at most one lookup. See `apply` in `ticketing_server/table/python/lock_table.py`.
+
+use std::mem::take;
 
 use crate::constants_gen::LEASE_MS_MAX;
 use crate::counts::{Answer, End, Op};
-use crate::keys::Names;
+use crate::keys::{Names, Slot};
 use crate::slab::NONE;
 use crate::table::{Table, Ticket, MS};
 use crate::wire::{self, Command};
 
 impl Table {
-    /// Grant a key that isn't in use. Otherwise, return its slot or `NONE` as the error.
+    /// Execute commands until one needs more than the fast path, and return how many were executed.
+    /// If the next command's key was looked up, also return its slot or `NONE`.
+    ///
+    /// As in the Python table, these commands don't count towards the work budget.
     #[inline(always)]
-    pub(crate) fn acquire_plain(&mut self, link: u32, command: &Command, key: &[u8], now: u64) -> Result<(), u32> {
-        let (request_id, lease_ms) = (command.request_id, u64::from(command.word as u32));
-        let is_allowed = (1..=self.limits.max_lease_ms().min(LEASE_MS_MAX.into())).contains(&lease_ms)
-            && self.grace_until.is_none()
-            && (self.held_keys as u64) < self.limits.held_keys()
-            && self.last_token < u64::MAX;
-        if !is_allowed {
-            return Err(self.keys.find(key));
-        }
-        self.keys.add(key, self.last_token + 1, |slot| {
-            self.last_token += 1;
-            let (link, token, deadline_ns) = (&mut self.links[link], self.last_token, now + lease_ms * MS);
-            let (client, keys) = (link.client, Names::One(slot));
-            wire::granted(&mut link.out, request_id, token, 0);
-            let ticket = Ticket { token, owner: client, request_id, client, deadline_ns, began_ns: now, keys };
-            let number = self.tickets.add(ticket);
-            self.leases.add(deadline_ns, token, number);
-            number
-        })?;
-        self.held_keys += 1;
-        self.counts.count(Op::Acquire, Answer::Granted);
-        Ok(())
-    }
-
-    /// Release a client's own exclusive key if it has no waiters. Otherwise, return the key's slot or
-    /// `NONE` as the error. As in the Python table, this doesn't count towards the work budget.
-    #[inline(always)]
-    pub(crate) fn release_plain(&mut self, link: u32, command: &Command, key: &[u8], now: u64) -> Result<(), u32> {
-        let slot = self.keys.remove_if(key, command.word, |slot| {
-            slot.queue == NONE && {
-                let ticket = &self.tickets[slot.ticket];
-                let is_its_own = ticket.token == command.word && ticket.client == self.links[link].client;
-                is_its_own && matches!(ticket.keys, Names::One(_))
+    pub(crate) fn execute_plain(&mut self, link: u32, all: &[Command], data: &[u8], now: u64) -> (usize, Option<u32>) {
+        let Table { keys, tickets, leases, counts, links, limits, .. } = self;
+        let link = &mut links[link];
+        let (mut out, client, prefix) = (take(&mut link.out), link.client, link.prefix());
+        let leases_ms = 1..=limits.max_lease_ms().min(LEASE_MS_MAX.into());
+        // Releases make more room, but the caller comes back for that.
+        let room = limits.held_keys().saturating_sub(self.held_keys as u64).min(u64::MAX - self.last_token);
+        let room = if self.grace_until.is_none() { room } else { 0 };
+        let (mut granted, mut released) = (0, 0);
+        let stopped = all.iter().try_for_each(|command| {
+            let (key, request_id, lease_ms) = (command.tail(data), command.request_id, u64::from(command.word as u32));
+            match command.op {
+                _ if !prefix.is_empty() && !key.starts_with(prefix) => return Err(None),
+                wire::ACQUIRE if leases_ms.contains(&lease_ms) && granted < room => {
+                    let (token, deadline_ns) = (self.last_token + granted + 1, now + lease_ms * MS);
+                    keys.add(key, token, |slot| {
+                        let (owner, keys) = (client, Names::One(slot));
+                        let ticket = Ticket { token, owner, request_id, client, deadline_ns, began_ns: now, keys };
+                        let number = tickets.add(ticket);
+                        leases.add(deadline_ns, token, number);
+                        number
+                    })?;
+                    wire::granted(&mut out, request_id, token, 0);
+                    granted += 1;
+                }
+                wire::RELEASE => {
+                    let is_plain = |slot: &Slot| {
+                        slot.queue == NONE && {
+                            let it = &tickets[slot.ticket];
+                            it.token == command.word && it.client == client && matches!(it.keys, Names::One(_))
+                        }
+                    };
+                    let slot = keys.remove_if(key, command.word, is_plain)?;
+                    counts.hold.add(now.saturating_sub(tickets.remove(slot.ticket).began_ns));
+                    wire::reply(&mut out, wire::RELEASED, request_id, &[]);
+                    released += 1;
+                }
+                _ => return Err(None),
             }
-        })?;
-        let began_ns = self.tickets.remove(slot.ticket).began_ns;
-        self.held_keys -= 1;
-        wire::reply(&mut self.links[link].out, wire::RELEASED, command.request_id, &[]);
-        self.counts.count(Op::Release, Answer::Released);
-        self.counts.ended[End::Released as usize] += 1;
-        self.counts.hold.add(now.saturating_sub(began_ns));
-        Ok(())
+            Ok(())
+        });
+        link.out = out;
+        self.last_token += granted;
+        self.held_keys = self.held_keys + granted as usize - released as usize;
+        counts.results[Op::Acquire as usize][Answer::Granted as usize] += granted;
+        counts.results[Op::Release as usize][Answer::Released as usize] += released;
+        counts.ended[End::Released as usize] += released;
+        ((granted + released) as usize, stopped.err().flatten())
     }
 }

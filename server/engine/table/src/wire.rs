@@ -88,23 +88,35 @@ pub fn is_sharing_op(op: u8) -> bool {
     op == ACQUIRE_LIMITED || op == INSPECT
 }
 
+/// Parse the acquire and release frames at the start of `data[at..]` that are as long as the first, and
+/// return where they end. Nearly all frames take this shortcut. It is fast because the position of a
+/// frame doesn't depend on reading the one before it.
+#[inline(always)]
+pub fn read_uniform(data: &[u8], mut at: usize, commands: &mut Vec<Command>) -> usize {
+    let Some(&[_, 0, body]) = data[at..].first_chunk() else { return at };
+    if !(FIXED + 1..=FIXED + KEY_BYTES_MAX).contains(&body.into()) {
+        return at;
+    }
+    for frame in data[at..].chunks_exact(HEADER_BYTES + usize::from(body)) {
+        let &[op @ (ACQUIRE | RELEASE), 0, length, ..] = frame else { break };
+        if length != body {
+            break;
+        }
+        let tail = ((at + HEADER_BYTES + FIXED) as u32, (at + frame.len()) as u32);
+        commands.push(Command {
+            op,
+            request_id: u64_at(frame, HEADER_BYTES),
+            word: u64_at(frame, HEADER_BYTES + 8),
+            tail,
+        });
+        at += frame.len();
+    }
+    at
+}
+
 /// Parse the first frame in `data[at..end]`. Without `may_share`, the ops of version 5 are invalid.
 #[inline(always)]
 pub fn frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
-    // Nearly all frames take this shortcut.
-    if let Some((head, rest)) = data[at..end].split_first_chunk::<{ HEADER_BYTES + FIXED }>() {
-        let (op, key_bytes) = (head[0], usize::from(u16_at(head, 1)).wrapping_sub(FIXED));
-        if (op == ACQUIRE || op == RELEASE) && (1..=KEY_BYTES_MAX).contains(&key_bytes) && key_bytes <= rest.len() {
-            let (request_id, word, key) = (u64_at(head, HEADER_BYTES), u64_at(head, HEADER_BYTES + 8), at + head.len());
-            let command = Command { op, request_id, word, tail: (key as u32, (key + key_bytes) as u32) };
-            return Frame::Request(command, head.len() + key_bytes);
-        }
-    }
-    any_frame(data, at, end, may_share)
-}
-
-#[inline(always)]
-fn any_frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
     let left = end - at;
     if left == 0 {
         return Frame::Incomplete;
@@ -172,17 +184,18 @@ pub fn keys(tail: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
 
 /// Parse the frames in `data[at..end]`, skipping pings. Return false if any frame is invalid.
 pub fn read_frames(data: &[u8], mut at: usize, end: usize, may_share: bool, commands: &mut Vec<Command>) -> bool {
-    while at < end {
+    loop {
+        at = read_uniform(&data[..end], at, commands);
         match frame(data, at, end, may_share) {
             Frame::Request(command, length) => {
                 commands.push(command);
                 at += length;
             }
             Frame::Ping(_) => at += PING_FRAME,
-            Frame::Incomplete | Frame::Invalid => return false,
+            Frame::Incomplete => return at == end,
+            Frame::Invalid => return false,
         }
     }
-    true
 }
 
 /// Parse the version 3 requests in `data[at..end]`. Return false if any request is invalid.
