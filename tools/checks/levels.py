@@ -170,6 +170,12 @@ class Levels:
         """The slow parts that run whole. CI takes them in turns."""
         fuzzer = {"PYTHONPATH": "server/fuzz", **CHECK_ONLY}
         yield Part("fuzz", [python("ticketing_fuzz")], fuzzer, slots=CORES)
+        # Running these needs cargo-fuzz, so they are only compiled.
+        targets = [
+            ("cargo", "check", f"--manifest-path={crate}/fuzz/Cargo.toml")
+            for crate in ("server/engine/ticketingd", "clients/rust")
+        ]
+        yield Part("rust-fuzz-targets", targets, slots=CORES, missing=lacks("cargo"))
         for name, folder in PACKAGES_WITH_PYTEST.items():
             yield self._pytest(f"slow/{name}", f"{folder}/tests", "-m", "slow")
         for folder in ("conformance", "deploy", "docs"):

@@ -1,7 +1,7 @@
 //! Feeds arbitrary bytes to the client's parser and the codec, as if a server had sent them. Checks
 //! that neither panics, and that re-encoding a decoded frame reproduces the original bytes. To run
-//! this target, use `cargo +nightly fuzz run server_stream`. The `hostile_bytes_…` unit test is a
-//! shorter version of it.
+//! this target, use `cargo fuzz run --sanitizer none server_stream`. The `hostile_bytes_…` unit
+//! test is a shorter version of it.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
