@@ -18,6 +18,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from statistics import median
 
 from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
@@ -112,28 +113,32 @@ def p99_of(took: list[float]) -> float:
     return took[len(took) * 99 // 100]
 
 
-def keeps_up(name: str, p99_ms: dict[str, float]) -> bool:
-    """Return whether ticketingd was as responsive as ticketing-server, if both were measured."""
-    if not {DAEMON, "memory"} <= p99_ms.keys():
+def keeps_up(name: str, p99s_ms: dict[str, list[float]]) -> bool:
+    """Return whether ticketingd was as responsive as ticketing-server, if both were measured.
+
+    `p99s_ms` has each mode's 99th percentile for every round. Their medians are compared.
+    """
+    if not (p99s_ms.get(DAEMON) and p99s_ms.get("memory")):
         return True
-    is_good = p99_ms[DAEMON] <= p99_ms["memory"] + NOISE_MS
-    ratio = f"p99 × {p99_ms[DAEMON] / p99_ms['memory']:.2f} of memory mode"
+    ours, reference = median(p99s_ms[DAEMON]), median(p99s_ms["memory"])
+    is_good = ours <= reference + NOISE_MS
+    ratio = f"p99 {ours:.2f} ms, × {ours / reference:.2f} of memory mode"
     print(f"{DAEMON:8} {name}: {ratio}{'' if is_good else ', NOT MET'}", flush=True)
     return is_good
 
 
 def withstands(
-    server: ServerProcess, mode: str, name: str, p99_max_ms: float, p99_ms: dict[str, float]
+    server: ServerProcess, mode: str, name: str, p99_max_ms: float, p99s_ms: list[float]
 ) -> bool:
     """Attack a server, and return whether it stayed responsive and remained the leader.
 
-    The measured 99th percentile is added to `p99_ms`.
+    The measured 99th percentile is added to `p99s_ms`.
     """
     is_daemon = mode == DAEMON
     before = {} if is_daemon else json.loads(server.get("/status"))
     steal = StealMeter()
     took = measure(name, Victim(server.address, ("", 0), b"") if is_daemon else victim_of(server))
-    p99_ms[mode] = p99_of(took)
+    p99s_ms.append(p99_of(took))
     is_good = judge(mode, name, took, p99_max_ms)
     if not is_good:
         print(f"{mode:8} {name}: missed a limit; CPU steal time was {steal.lap()}")
@@ -158,11 +163,16 @@ def main() -> int:
         "--engine", default="auto", choices=("auto", "native", "python"), help="the lock table"
     )
     parser.add_argument("--p99-ms", type=float, default=P99_MS_MAX, help="the highest p99 (10)")
+    parser.add_argument(
+        "--rounds", type=int, default=1, help="how often the modes take turns for each attack (1)"
+    )
     given = parser.parse_args()
+    if given.rounds < 1:
+        parser.error("--rounds must be at least 1")
     is_good = True
     for name in given.only or ATTACKS:
-        p99_ms: dict[str, float] = {}
-        for mode in given.mode or modes:
+        p99s_ms: dict[str, list[float]] = {mode: [] for mode in given.mode or modes}
+        for mode in given.rounds * list(p99s_ms):
             if mode == DAEMON and name.endswith("_v3"):
                 print(f"{mode:8} {name}: skipped, because ticketingd has no version 3")
                 continue
@@ -170,11 +180,11 @@ def main() -> int:
             os.sync()
             try:
                 with serving(mode, given.engine) as server:
-                    is_good &= withstands(server, mode, name, given.p99_ms, p99_ms)
+                    is_good &= withstands(server, mode, name, given.p99_ms, p99s_ms[mode])
             except OSError as error:
                 print(f"{mode:8} {name}: the measurement failed: {error}", flush=True)
                 is_good = False
-        is_good &= keeps_up(name, p99_ms)
+        is_good &= keeps_up(name, p99s_ms)
     return 0 if is_good else 1
 
 

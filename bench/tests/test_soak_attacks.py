@@ -30,8 +30,8 @@ def test_a_version_3_attacker_reaches_the_server(mode: str) -> None:
 
 
 def test_ticketingd_must_keep_up_with_the_reference() -> None:
-    assert keeps_up("flood", {"memory": 2.0, "ticketingd": 1.0})
-    assert not keeps_up("flood", {"memory": 2.0, "ticketingd": 3.0})
+    assert keeps_up("flood", {"memory": [2.0, 2.0, 2.0], "ticketingd": [1.0, 9.0, 1.0]})
+    assert not keeps_up("flood", {"memory": [2.0, 9.0, 2.0], "ticketingd": [3.0, 3.0, 1.0]})
 
 
 def test_every_attack_says_what_it_does() -> None:
