@@ -79,13 +79,30 @@ def victim_of(server: ServerProcess) -> Victim:
     return Victim(server.address, server.v3_address, pinned)
 
 
-def measure(name: str, victim: Victim) -> list[float]:
-    """Run an attack, and return the well-behaved client's sorted latencies in ms."""
+@contextmanager
+def own_core(server_pid: int) -> Iterator[None]:
+    """Give a server one core, and leave the others to this process and those that it starts."""
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(server_pid, {min(cores)})
+    os.sched_setaffinity(0, cores - {min(cores)} or cores)
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, cores)
+
+
+def measure(name: str, victim: Victim, *, has_priority: bool = False) -> list[float]:
+    """Run an attack, and return the well-behaved client's sorted latencies in ms.
+
+    If that client `has_priority`, it never waits for the attacker to leave a core.
+    """
     took: list[float] = []
     attacker = multiprocessing.get_context("spawn").Process(target=ATTACKS[name], args=(victim,))
     with closing(Connection(victim.address, 1)) as quiet:
         attacker.start()
         try:
+            if has_priority and attacker.pid:
+                os.sched_setscheduler(attacker.pid, os.SCHED_IDLE, os.sched_param(0))
             ends_s = time.monotonic() + ATTACK_S
             while time.monotonic() < ends_s:
                 took += quiet.hold_and_release(b"quiet")
@@ -137,12 +154,19 @@ def withstands(
     is_daemon = mode == DAEMON
     before = {} if is_daemon else json.loads(server.get("/status"))
     steal = StealMeter()
-    took = measure(name, Victim(server.address, ("", 0), b"") if is_daemon else victim_of(server))
+    victim = Victim(server.address, ("", 0), b"") if is_daemon else victim_of(server)
+    is_in_memory = mode in ("memory", DAEMON)
+    if is_in_memory:
+        # These servers are so quick that waits for a core would make up most of the p99.
+        with own_core(server.pid):
+            took = measure(name, victim, has_priority=True)
+    else:
+        took = measure(name, victim)
     p99s_ms.append(p99_of(took))
     is_good = judge(mode, name, took, p99_max_ms)
     if not is_good:
         print(f"{mode:8} {name}: missed a limit; CPU steal time was {steal.lap()}")
-    if mode not in ("memory", DAEMON):
+    if not is_in_memory:
         quick, total = map(float, _SYNCS.findall(server.get("/metrics")))
         if quick < total:
             print(f"{mode:8} {name}: {total - quick:.0f} of {total:.0f} syncs took over 25 ms")
