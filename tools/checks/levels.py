@@ -126,7 +126,8 @@ class Levels:
     def full(self) -> Iterator[Part]:
         """Everything except the soak tests and the benchmarks."""
         everything = python("ticketing_conformance", "--require-all")
-        yield Part("conformance/all", [everything], slots=SLOTS - 1, builds=CLIENTS)
+        # Alone, because many cases have a bound of a second or two, which a compiler can use up.
+        yield Part("conformance/all", [everything], slots=SLOTS, builds=CLIENTS)
         yield Part("sim/seeds", [python("ticketing_sim")], {"PYTHONPATH": "server/sim"}, CORES)
         # The runbooks, frameworks, databases and installations take minutes, which CI can't spare.
         runbooks = (str(path.relative_to(ROOT)) for path in sorted(ROOT.glob(RUNBOOKS)))
