@@ -1,5 +1,5 @@
 # The adapter uses functions that a shared library hides, so it is built from the sources.
-add_executable(ticketing-adapter main.cpp client.cpp codec.cpp process.cpp values.cpp)
+add_executable(ticketing-adapter main.cpp blocking.cpp client.cpp codec.cpp nonblocking.cpp process.cpp values.cpp)
 target_link_libraries(ticketing-adapter PRIVATE ticketing Threads::Threads)
 # Optimising sanitised C++ takes longer than it saves.
 target_compile_options(ticketing-adapter PRIVATE -Wall -Wextra -O0)
