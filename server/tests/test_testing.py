@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import json
 import re
-import socket
 import threading
 import time
 from collections.abc import Callable
@@ -21,10 +20,8 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.serve import BindError
 from ticketing_server.settings.load import SettingsError
 from ticketing_server.testing import (
-    _EPHEMERAL,
     ServerProcess,
     ServerThread,
-    free_ports,
     make_certificates,
 )
 
@@ -117,15 +114,6 @@ class TestProcess:
         monkeypatch.setenv("TICKETING_MAX_LEASE", "nonsense")
         with ServerProcess() as server, PlainClient(server.address) as client:
             client.ping()
-
-
-def test_ports_are_free_and_given_to_no_outgoing_connection() -> None:
-    ports = free_ports(12)
-    assert len(set(ports)) == 12
-    if _EPHEMERAL.exists():
-        assert max(ports) < int(_EPHEMERAL.read_text().split()[0])
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", ports[0]))
 
 
 class TestFixtures:

@@ -19,10 +19,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -42,6 +40,7 @@ from ticketing_server.dispatcher.interface import Counters
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.driver.event_loop import loop_factory
 from ticketing_server.driver.log import EventLog
+from ticketing_server.ports import free_ports as free_ports
 from ticketing_server.serve import Service
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
 from ticketing_server.settings.load import SECRET_ENV, gather, load
@@ -50,8 +49,6 @@ from ticketing_server.settings.table import BY_NAME, Settings
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 30.0
 LEADER_TIMEOUT_S = 30.0
-_EPHEMERAL = Path("/proc/sys/net/ipv4/ip_local_port_range")
-_PORT_MIN, _PORT_MAX = 10_000, 32_768
 _CLUSTER_ENV = {CLUSTER_SECRET_ENV: "cluster-secret-of-a-test-run-only"}
 _Result = TypeVar("_Result")
 
@@ -470,28 +467,6 @@ def running_cluster(size: int = 3, secret: str = "", **settings: str) -> Iterato
         stack.callback(cluster.close)
         cluster.start()
         yield cluster
-
-
-def free_ports(count: int) -> list[int]:
-    """Return `count` distinct free ports.
-
-    The ephemeral port range is avoided, because an outgoing connection could otherwise take a
-    node's port while the node is stopped.
-    """
-    high = _PORT_MAX
-    with suppress(OSError):
-        high = min(high, int(_EPHEMERAL.read_text().split()[0]))
-    ports = range(_PORT_MIN, high)
-    found: list[int] = []
-    with ExitStack() as stack:
-        for port in random.sample(ports, k=len(ports)):
-            sock = stack.enter_context(socket.socket())
-            with suppress(OSError):
-                sock.bind(("127.0.0.1", port))
-                found.append(port)
-            if len(found) == count:
-                return found
-    raise RuntimeError(f"fewer than {count} ports between {_PORT_MIN} and {high} are free")
 
 
 @dataclass(frozen=True, slots=True)
