@@ -18,6 +18,7 @@ PASSED_ON = frozenset({*ENDING, signal.SIGWINCH, signal.SIGTSTP, signal.SIGCONT}
 """Signals that `ticketing run` forwards to its command."""
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 """Signals that Python ignores, but that other programs don't expect to be ignored."""
+_PAUSE_AND_RESUME = bytes([signal.SIGTSTP, signal.SIGCONT])
 
 
 def _note(_number: int, _frame: FrameType | None) -> None:
@@ -93,5 +94,8 @@ class Signals:
         sources = [self._reader] if channel.is_over else [self._reader, channel.fileno()]
         ready = select.select(sources, [], [], seconds)[0]
         numbers = os.read(self._reader, 4_096) if self._reader in ready else b""
+        # SIGCONT can interrupt the handler of the SIGTSTP just before it, and is then noted first.
+        # If in doubt, resume: a command that stayed paused would keep its ticket indefinitely.
+        numbers = numbers.replace(_PAUSE_AND_RESUME[::-1], _PAUSE_AND_RESUME)
         message, number = channel.receive() if channel.fileno() in ready else (None, 0)
         return numbers, message, number
