@@ -12,12 +12,11 @@ import os
 import random
 import re
 import shlex
-import socket
 import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.client import HTTPConnection
 from pathlib import Path
@@ -120,14 +119,6 @@ def loopback_addresses(count: int) -> list[str]:
     """
     second, third = random.randint(1, 254), random.randint(1, 254)
     return [f"127.{second}.{third}.{number + 1}" for number in range(count)]
-
-
-def free_ports(count: int) -> list[str]:
-    with ExitStack() as stack:
-        servers = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
-        ]
-        return [str(server.getsockname()[1]) for server in servers]
 
 
 def dockerfile() -> dict[str, list[str]]:

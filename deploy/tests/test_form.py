@@ -16,7 +16,6 @@ import yaml
 from containers import (
     DEPLOY,
     Container,
-    free_ports,
     image_command,
     image_environment,
     loopback_addresses,
@@ -25,6 +24,7 @@ from containers import (
 from form import Form, Pasted, lock_with, shell, variables_in
 from manifests import CHART, helm, nodes_of, parse, render
 from ticketing_server.settings.table import BY_NAME, SETTINGS
+from ticketing_server.testing import free_ports
 
 from tools import deploy_page
 
@@ -78,7 +78,7 @@ def test_the_command_and_the_environment_file_start_servers(
     hosts = loopback_addresses(SIZES[mode])
     form.fill(mode=mode, folder=f"s {AWKWARD}", max_lease="1 h 30 min", **hosts_of(mode, hosts))
     if mode != "memory":
-        ports = {f"admin_{slot}": port for slot, port in enumerate(free_ports(len(hosts)))}
+        ports = {f"admin_{slot}": str(port) for slot, port in enumerate(free_ports(len(hosts)))}
         form.fill(data=f"d {AWKWARD}", **ports)
     blocks = form.fill()
     shell(blocks["secrets"], tmp_path)
@@ -122,7 +122,7 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
     (tmp_path / AWKWARD).mkdir()
     # --check binds the ports, and a parallel test may be using the default ones.
     ports = dict(zip(("5225", "5227", "5228", "5229"), free_ports(4), strict=True))
-    text = re.sub(r"(?<=:)522\d\b", lambda found: ports[found[0]], text)
+    text = re.sub(r"(?<=:)522\d\b", lambda found: str(ports[found[0]]), text)
     (tmp_path / "local.env").write_text(
         text.replace("/etc/ticketing", "secrets").replace("/srv", ".")
     )
@@ -239,7 +239,7 @@ def test_with_teams_a_local_process_needs_a_secret_for_status_and_administration
     form: Form, tmp_path: Path
 ) -> None:
     (host,), (port,) = loopback_addresses(1), free_ports(1)
-    blocks = form.fill(teams="billing", tls=False, host_0=host, admin_0=port)
+    blocks = form.fill(teams="billing", tls=False, host_0=host, admin_0=str(port))
     shell(blocks["secrets"], tmp_path)
     server = Pasted("0", host, [blocks["command-0"]], {}, {}, tmp_path / "0.log")
     with running([server]):

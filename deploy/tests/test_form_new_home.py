@@ -12,9 +12,10 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
-from containers import free_ports, loopback_addresses, running
+from containers import loopback_addresses, running
 from cryptography import x509
 from form import Form, Pasted, shell
+from ticketing_server.testing import free_ports
 
 from tools.quickstart import local_repository, user_environment
 from tools.release.source import REPOSITORY
@@ -71,7 +72,8 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
     hosts = loopback_addresses(size)
     blocks = form.paste("host-0", ", ".join(hosts))
     if has_admin:
-        blocks = form.fill(**{f"admin_{slot}": port for slot, port in enumerate(free_ports(size))})
+        ports = {f"admin_{slot}": str(port) for slot, port in enumerate(free_ports(size))}
+        blocks = form.fill(**ports)
     home.paste(blocks["install"])
     home.paste(blocks["secrets"])
     servers = [
