@@ -15,8 +15,6 @@ import socket
 import ssl
 import subprocess
 import sys
-import time
-from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -24,6 +22,7 @@ from urllib.request import urlopen
 
 import pytest
 import uvloop
+from patience import eventually
 from plain_client import PlainClient
 from ticketing_server import __version__
 from ticketing_server.cli import main
@@ -76,14 +75,6 @@ def command(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str])
             return Done(code, *capsys.readouterr())
 
     return run
-
-
-def eventually(holds: Callable[[], object], what: str) -> None:
-    """Wait until the condition holds, with a timeout that allows for a busy machine."""
-    give_up_s = time.monotonic() + STOP_TIMEOUT_S
-    while not holds():
-        assert time.monotonic() < give_up_s, what
-        time.sleep(0.01)
 
 
 class TestExitCodes:

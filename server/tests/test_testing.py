@@ -7,12 +7,12 @@ import json
 import re
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
+from patience import eventually
 from plain_client import PlainClient
 from prometheus_client.parser import text_string_to_metric_families
 from ticketing_server.driver.log import BURST_LINES
@@ -40,14 +40,6 @@ def metric(server: ServerThread, name: str, **labels: str) -> float | None:
             if sample.name == name and sample.labels == labels:
                 return sample.value
     return None
-
-
-def eventually(holds: Callable[[], object], what: str) -> None:
-    """Wait until the condition holds, with a timeout that allows for a busy machine."""
-    give_up_s = time.monotonic() + WAIT_S
-    while not holds():
-        assert time.monotonic() < give_up_s, what
-        time.sleep(0.01)
 
 
 class TestThread:

@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 import ticketing.sync
+from patience import eventually
 from ticketing_server.admin.cli.command import main
 from ticketing_server.admin.cli.errors import DIRECTORY, DONE, REFUSED, USAGE
 from ticketing_server.cluster import snapshot_file
@@ -45,13 +46,6 @@ def refusal(capsys: Capture, code: int, *words: str) -> str:
     assert captured.out == ""
     assert captured.err.count("\n") == 1, captured.err
     return captured.err.removeprefix("ticketing-admin: ").rstrip("\n")
-
-
-def eventually(holds: Callable[[], object], what: str) -> None:
-    give_up_s = time.monotonic() + WAIT_S
-    while not holds():
-        assert time.monotonic() < give_up_s, what
-        time.sleep(0.05)
 
 
 def at(server: ServerThread | ServerProcess) -> tuple[str, str]:
