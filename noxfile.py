@@ -5,6 +5,7 @@ The sessions share the environments of `tools/environments.py`, and `tools/` doe
 
 from __future__ import annotations
 
+import logging
 import os
 import shutil
 import sys
@@ -18,6 +19,8 @@ from tools.environments import development, releasing, serving, table_folder
 nox.needs_version = ">=2024.4"
 nox.options.default_venv_backend = "none"
 nox.options.sessions = ["lint", "spec", "tests", "conformance"]
+# nox looks for uv even though no session uses it.
+logging.getLogger("nox").addFilter(lambda record: record.msg != "uv binary not found.")
 
 
 def run(
