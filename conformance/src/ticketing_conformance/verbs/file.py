@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import textwrap
 from pathlib import Path
 from typing import Any
 
@@ -36,11 +37,23 @@ class FileVerbs:
 
     def _create(self, word: str, arguments: Arguments) -> dict[str, Any]:
         name = arguments.text("as", "f")
-        path = self._context.directory / name
+        path = self._context.directory / arguments.text("name", name)
         if word == "new":
             path.write_bytes(b"")
         elif word == "copy":
-            path.write_bytes(Path(arguments.word(1, "a path")).read_bytes())
+            content = Path(arguments.word(1, "a path")).read_bytes()
+            if arguments.has("form"):
+                content = _rewritten(content.decode(), arguments.text("form"))
+            path.write_bytes(content)
         values = {"path": str(path)}
         self._context.variables[name] = values
         return values
+
+
+def _rewritten(text: str, form: str) -> bytes:
+    """Return a text as it is after a paste into YAML, or in another encoding."""
+    if form == "indented":
+        return textwrap.indent(text, "    ").encode()
+    if form == "indented-after-first-line":
+        return textwrap.indent(text, "\t").lstrip().encode()
+    return text.encode(form)
