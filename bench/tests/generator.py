@@ -7,7 +7,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-RUN_SECONDS_MAX = 300
+from ticketing_conformance.time_scale import TIME_SCALE
+
+RUN_SECONDS_MAX = 300 * TIME_SCALE
 
 
 def run(loadgen: Path, *arguments: str | int) -> subprocess.CompletedProcess[str]:

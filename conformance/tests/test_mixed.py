@@ -11,8 +11,9 @@ from ticketing_conformance.mixed import COLUMN, MEMBERS_MIN, seats
 from ticketing_conformance.report.summary import digests_of, identity_faults
 from ticketing_conformance.results import Result
 from ticketing_conformance.suites.catalogue import file_tests
+from ticketing_conformance.time_scale import TIME_SCALE
 
-SECONDS = 300
+SECONDS = 300 * TIME_SCALE
 PYTHON = load_languages()["python"]
 CASE = """
 case counts

@@ -12,9 +12,10 @@ from contextlib import contextmanager
 import pytest
 from ticketing_conformance.cluster.disk import NoDisk, SmallDisk
 from ticketing_conformance.cluster.network import Network, NoNetwork
+from ticketing_conformance.time_scale import TIME_SCALE
 
 PORT = 5225
-PATIENCE = 30.0
+PATIENCE = 30.0 * TIME_SCALE
 SILENCE = 0.5
 """How many seconds to wait for a reply that must not arrive."""
 ECHO = f"""

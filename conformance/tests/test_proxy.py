@@ -6,8 +6,9 @@ import time
 import pytest
 from ticketing_conformance.peers.proxy import Proxy, Rule
 from ticketing_conformance.peers.scripted_server import ScriptedServer
+from ticketing_conformance.time_scale import TIME_SCALE
 
-SECONDS = 20.0
+SECONDS = 20.0 * TIME_SCALE
 GREETING = b"TICKET" + bytes([4, 4, 0, 255]) + bytes(16)
 PING = bytes.fromhex("500008") + bytes(8)
 GRANTED = bytes.fromhex("410014") + bytes(20)

@@ -12,10 +12,11 @@ from pathlib import Path
 
 import pytest
 from ticketing_conformance.streams import the_spec
+from ticketing_conformance.time_scale import TIME_SCALE
 
 FAKE = Path(__file__).with_name("fake_adapter.py")
 PASSES = "case passes\n  about It passes\n  req REQ-ALIVE-ECHO\n  ping -> ok echo=5\n"
-SECONDS = 300
+SECONDS = 300 * TIME_SCALE
 
 
 class Folder:

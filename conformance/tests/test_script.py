@@ -162,3 +162,17 @@ def test_values_that_are_refused(text):
 def test_expected_fields(expected, got, wrong):
     (field,) = parse_step(f"open -> ok {expected}", 1).expected[0].fields
     assert bool(mismatch(field, got, VARIABLES)) is wrong
+
+
+@pytest.mark.parametrize("name", ["took_ms", "elapsed_ms", "ms"])
+@pytest.mark.parametrize("bound", ["=100..200", "<=200", "<201"])
+def test_the_scale_moves_the_upper_bound_of_a_duration(name, bound):
+    (field,) = parse_step(f"open -> ok {name}{bound}", 1).expected[0].fields
+    assert not mismatch(field, {name: 100}, {"scale": 3})
+    assert not mismatch(field, {name: 600}, {"scale": 3})
+    assert mismatch(field, {name: 603}, {"scale": 3})
+
+
+def test_the_scale_leaves_other_ranges_alone():
+    (field,) = parse_step("open -> ok remaining_ms=100..200", 1).expected[0].fields
+    assert mismatch(field, {"remaining_ms": 201}, {"scale": 3})

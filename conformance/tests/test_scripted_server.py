@@ -8,8 +8,9 @@ import socket
 import pytest
 from ticketing_conformance.peers.scripted_server import ScriptedServer
 from ticketing_conformance.streams import StreamEnded, StreamSilent, cut, read_stream
+from ticketing_conformance.time_scale import TIME_SCALE
 
-SECONDS = 20.0
+SECONDS = 20.0 * TIME_SCALE
 PING = bytes.fromhex("500008") + bytes(8)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.adapters.languages import AdapterPool, Language
 from ticketing_conformance.peers.server_pool import ServerPool
-from ticketing_conformance.runner import run_case
+from ticketing_conformance.runner import NARROW_ATTEMPTS, Outcome, Run, run_case
 from ticketing_conformance.script.cases import parse_cases
 
 NOBODY = Language(
@@ -150,3 +150,16 @@ def test_a_server_that_is_gone_is_no_verdict():
     outcome = run("  server start\n  server kill s\n  server empty\n")
     assert outcome.verdict == "broken", outcome.failure
     assert run("  server start\n  server has s tickets=1 within_ms=50\n").verdict == "failed"
+
+
+def test_only_a_narrow_case_gets_another_attempt(monkeypatch):
+    def attempts(flags, *failures):
+        outcomes = (Outcome(failure, is_broken=failure == "crash") for failure in failures)
+        monkeypatch.setattr(Run, "run", lambda _: next(outcomes))
+        return run("  sleep 0", flags)
+
+    second = attempts("narrow", "late", "")
+    assert (second.verdict, second.notes) == ("passed", ["an attempt failed: late"])
+    assert attempts("narrow", *["late"] * NARROW_ATTEMPTS).verdict == "failed"
+    assert attempts("narrow", "crash", "").verdict == "broken"
+    assert attempts("dirty", "late", "").verdict == "failed"

@@ -8,12 +8,13 @@ import pytest
 import ticketing
 from ticketing_conformance.peers.certificates import certificates
 from ticketing_conformance.peers.proxy import Proxy
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerThread
 
 ROOT = Path(__file__).parents[2]
 SECRET = "a secret that the relay never gets"
 KEY = "payroll/confidential"
-WAIT_SECONDS = 30.0
+WAIT_SECONDS = 30.0 * TIME_SCALE
 
 
 def acquire_through_relay(server: ServerThread, *, tls: bool) -> bytes:

@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack, contextmanager
 from typing import Any
 
 import ticketing
+from patience import WAIT_S
 
-FILL_TIMEOUT_S = 120.0
 _PART = 500
 """The number of requests to send per batch."""
 
@@ -64,10 +64,10 @@ def locks_in_use(
     thread = threading.Thread(target=run, name="locks in use", daemon=True)
     thread.start()
     try:
-        assert filled.wait(FILL_TIMEOUT_S), "the clients did not get their keys"
+        assert filled.wait(2 * WAIT_S), "the clients did not get their keys"
         assert not failures, failures
         yield
     finally:
         if thread.is_alive():
             loop.call_soon_threadsafe(stop.set)
-        thread.join(FILL_TIMEOUT_S)
+        thread.join(2 * WAIT_S)

@@ -10,9 +10,8 @@ import struct
 from types import TracebackType
 from typing import Self
 
+from patience import WAIT_S
 from ticketing_server.protocol import constants_gen as c
-
-TIMEOUT_S = 30.0
 
 
 class PlainClient:
@@ -32,10 +31,10 @@ class PlainClient:
         self._version = version
         if isinstance(where, str):
             self.socket = socket.socket(socket.AF_UNIX)
-            self.socket.settimeout(TIMEOUT_S)
+            self.socket.settimeout(WAIT_S)
             self.socket.connect(where)
         else:
-            self.socket = socket.create_connection(where, TIMEOUT_S)
+            self.socket = socket.create_connection(where, WAIT_S)
             if tls is not None:
                 self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
         self.greeting = self.read(c.GREETING_BYTES)

@@ -22,7 +22,7 @@ from urllib.request import urlopen
 
 import pytest
 import uvloop
-from patience import eventually
+from patience import WAIT_S, eventually
 from plain_client import PlainClient
 from ticketing_server import __version__
 from ticketing_server.cli import main
@@ -34,7 +34,6 @@ from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import STOP_TIMEOUT_S, Certificates, ServerProcess, make_certificates
 
 SECRET = "0123456789abcdef0123456789abcdef"
-COMMAND_TIMEOUT_S = 60.0
 CONSOLE_SCRIPT = (
     "import sys; from importlib.metadata import entry_points;"
     " (script,) = entry_points(group='console_scripts', name='ticketing-server');"
@@ -84,7 +83,7 @@ class TestExitCodes:
             [sys.executable, *program, "--keepalive", "5"],
             capture_output=True,
             text=True,
-            timeout=COMMAND_TIMEOUT_S,
+            timeout=WAIT_S,
             check=False,
         )
         assert done.returncode == 2
@@ -275,7 +274,7 @@ class TestStart:
                 env={**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
                 capture_output=True,
                 text=True,
-                timeout=COMMAND_TIMEOUT_S,
+                timeout=WAIT_S,
                 check=False,
             )
             assert done.returncode == 0, done.stderr
@@ -314,7 +313,7 @@ class TestStart:
     def test_probes_on_each_loop(self, loop: str) -> None:
         with ServerProcess(loop=loop) as server:
             for path in ("/healthz", "/readyz", "/status", "/metrics", "/"):
-                with urlopen(server.http_url + path, timeout=30) as answer:
+                with urlopen(server.http_url + path, timeout=WAIT_S) as answer:
                     assert answer.status == 200
 
     def test_systemd_is_told(self, tmp_path: Path) -> None:
@@ -424,7 +423,11 @@ class TestFileLimit:
         )
         assert resource.RLIMIT_NOFILE == 7
         done = subprocess.run(
-            [sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=True
+            [sys.executable, "-c", script],
+            capture_output=True,
+            text=True,
+            timeout=WAIT_S,
+            check=True,
         )
         needed = service.files_needed(Limits(connections=100))
         assert done.stdout == f"{needed} \n"

@@ -13,6 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 from http_pages import ManualClock
+from patience import WAIT_S
 from plain_client import PlainClient
 from ticketing_server.dispatcher.interface import Counters, KeyPage
 from ticketing_server.driver.walker import Walker
@@ -41,7 +42,7 @@ def counters(requests: int, waits: list[int], tickets: int = 0) -> Counters:
 
 def get(server: ServerThread, name: str, **query: Any) -> dict[str, Any]:
     url = f"{server.http_url}/console/{name}?{urlencode(query)}"
-    with urlopen(url, timeout=60) as answer:
+    with urlopen(url, timeout=WAIT_S) as answer:
         found: dict[str, Any] = json.load(answer)
     return found
 

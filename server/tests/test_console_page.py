@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from locks_in_use import locks_in_use
+from patience import WAIT_S
 from plain_client import PlainClient
 from test_processes_cluster import eventually
 from ticketing_server.driver.log import escape, readable
@@ -30,7 +31,7 @@ TITLES = {
     "cluster": "Cluster",
 }
 HELD, WAITERS = 10_000, 1_000
-PATIENCE_MS = 60_000
+PATIENCE_MS = 1_000 * WAIT_S
 PAGE_PIXELS_MAX = 6_500
 
 if CHROMIUM is None:

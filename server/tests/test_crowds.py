@@ -9,6 +9,7 @@ from functools import partial
 
 import pytest
 import uvloop
+from patience import WAIT_S
 from plain_client import PlainClient
 from ticketing_server.dispatcher.crowd import Crowd
 from ticketing_server.driver.clients.listener import Server
@@ -16,8 +17,6 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.table import Settings
 from ticketing_server.testing import ServerThread
-
-PATIENCE_S = 60.0
 
 
 @pytest.mark.parametrize("runner", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
@@ -36,7 +35,7 @@ def test_who_came_last_is_greeted_first_and_who_has_left_costs_nothing(runner: o
         clients = [socket.create_connection(where) for _ in range(400)]
         for client in clients[:200]:
             client.close()
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_S):
             while len(server.sockets) < 200:
                 await asyncio.sleep(0)
         ports = [int(server.sockets[n].peer.address.rpartition(":")[2]) for n in range(1, 201)]
@@ -63,7 +62,7 @@ def test_a_connection_may_end_before_its_transport_exists(runner: object) -> Non
         await server.start()
         where = "127.0.0.1", server.addresses[0].port
         clients = [socket.create_connection(where) for _ in range(2)]
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_S):
             while len(server.sockets) < 2:
                 await asyncio.sleep(0)
             clients += [socket.create_connection(where) for _ in range(2)]
@@ -108,12 +107,12 @@ def test_reading_may_stop_or_go_on_before_a_transport_exists(
         await server.start()
         await asyncio.sleep(0)
         reader, writer = await asyncio.open_connection("127.0.0.1", server.addresses[0].port)
-        assert len(await asyncio.wait_for(reader.readexactly(26), PATIENCE_S)) == 26
+        assert len(await asyncio.wait_for(reader.readexactly(26), WAIT_S)) == 26
         assert server.reads_clients != reads_first
         reads = True
         server.begin_turn()
         writer.write(b"no hello")
-        assert await asyncio.wait_for(reader.read(), PATIENCE_S)
+        assert await asyncio.wait_for(reader.read(), WAIT_S)
         writer.close()
         await server.stop()
         assert not errors
@@ -127,12 +126,12 @@ def test_a_server_that_stops_closes_who_has_no_transport_yet(runner: object) -> 
         server = Server(Settings(listen=(Address("127.0.0.1", 0),)))
         await server.start()
         client = socket.create_connection(("127.0.0.1", server.addresses[0].port))
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_S):
             while not server.sockets:
                 await asyncio.sleep(0)
         await server.stop()
         assert not server.sockets
-        client.settimeout(PATIENCE_S)
+        client.settimeout(WAIT_S)
         while client.recv(999):
             pass
         client.close()

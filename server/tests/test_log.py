@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from patience import WAIT_S
 from ticketing_server.driver.event_log import log_dispatcher_event
 from ticketing_server.driver.log import (
     BURST_LINES,
@@ -175,19 +176,19 @@ class TestWriter:
 
             def write(self, text: str) -> int:
                 self.entered.set()
-                self.released.wait(30)
+                self.released.wait(WAIT_S)
                 return super().write(text)
 
         stream = Stalled()
         writer = LineWriter(stream)
         writer.write("first\n")
-        assert stream.entered.wait(30)
+        assert stream.entered.wait(WAIT_S)
         for _ in range(20_000):
             writer.write("more\n")
         assert writer.dropped == 10_000
         writer.close(timeout_s=0.01)  # a blocked stream does not delay shutdown
         stream.released.set()
-        writer.close(timeout_s=30)
+        writer.close(timeout_s=WAIT_S)
         assert "log lines dropped so far: 10000\n" in stream.getvalue()
 
     def test_a_stream_that_fails_is_survived(self) -> None:

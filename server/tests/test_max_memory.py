@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from patience import WAIT_S
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings import memory, memory_caps
 from ticketing_server.settings.load import SettingsError, gather, load
@@ -119,7 +120,7 @@ def test_the_command_reports_the_cap_and_the_derived_limits() -> None:
     def output(*words: str) -> str:
         command = [*ServerProcess.command(), "--listen=127.0.0.1:0", *words]
         capped = ["sh", "-c", 'ulimit -v 1048576 && exec "$@"', "sh", *command]
-        return subprocess.check_output(capped, stderr=subprocess.STDOUT, text=True, timeout=60)
+        return subprocess.check_output(capped, stderr=subprocess.STDOUT, text=True, timeout=WAIT_S)
 
     assert "but ulimit -v allows only 1GiB; set --max-memory 1GiB" in output("--check")
     said, waiters = (

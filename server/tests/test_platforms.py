@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+from patience import WAIT_S
 
 # The standard library must be imported first, because it looks at the platform too.
 _AS_ON_WINDOWS = """
@@ -20,7 +21,7 @@ runpy.run_module(sys.argv.pop(1), run_name="__main__")
 
 def on_windows(*words: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-c", _AS_ON_WINDOWS, *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=2 * WAIT_S, check=False)
 
 
 @pytest.mark.parametrize(

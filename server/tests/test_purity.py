@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 import ticketing_server
+from patience import WAIT_S
 
 SOURCE = Path(ticketing_server.__file__).parent
 PURE = ("protocol", "table", "dispatcher", "raft", "storage", "peers", "cluster")
@@ -57,6 +58,6 @@ def test_dispatcher_runs_without_a_clock_or_socket_in_reach() -> None:
         "print([m for m in ('asyncio', 'socket', 'ssl', 'random', 'uvloop') if m in sys.modules])"
     )
     done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=WAIT_S
     )
     assert done.stdout.strip() == "[]"

@@ -6,6 +6,7 @@ import asyncio
 from itertools import pairwise
 from struct import pack
 
+from patience import WAIT_S
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, client_mac
@@ -13,7 +14,6 @@ from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.table import Settings
 
 LOCAL = (Address("127.0.0.1", 0),)
-PATIENCE_S = 60.0
 REQUESTS = 4_000
 TRY = pack(">BHQBB", v3.OP_ACQUIRE, 11, 1, 0, 60) + b"k"
 
@@ -36,6 +36,6 @@ def test_only_a_few_version_3_requests_are_translated_per_iteration() -> None:
         await server.stop()
 
     server = Server(Settings(listen=LOCAL, listen_v3=LOCAL), after_turn=after_turn)
-    asyncio.run(asyncio.wait_for(flood(), PATIENCE_S))
+    asyncio.run(asyncio.wait_for(flood(), WAIT_S))
     assert received[-1] == v3.ANSWER_BYTES + len(TRY) * REQUESTS
     assert max(after - before for before, after in pairwise(received)) // len(TRY) <= 300

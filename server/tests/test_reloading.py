@@ -11,6 +11,7 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
+from patience import WAIT_S
 from plain_client import PlainClient
 from test_cli import eventually
 from ticketing_server import reloading
@@ -78,7 +79,7 @@ def test_tokens_and_admin_secrets_are_watched(setting: str, path: Path) -> None:
         page, data = ("/status", None) if "token" in setting else ("/console/drain", b"")
         headers = {"Authorization": f"Bearer {secret}", "Origin": server.http_url}
         try:
-            urlopen(Request(server.http_url + page, data, headers), timeout=60).close()
+            urlopen(Request(server.http_url + page, data, headers), timeout=WAIT_S).close()
         except HTTPError as error:
             with error:
                 return error.code == 401

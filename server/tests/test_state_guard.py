@@ -10,13 +10,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from patience import WAIT_S
 from plain_client import PlainClient
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.dispatcher.memory import StandaloneDispatcher
 from ticketing_server.driver.guard import guard
 from ticketing_server.testing import ServerThread
 
-WAIT_S = 30.0
 CALLED_BY: dict[str, Callable[[socket.socket], object]] = {
     "open": lambda client: None,
     "feed": lambda client: client.sendall(b"?"),

@@ -12,7 +12,7 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
-from patience import eventually
+from patience import WAIT_S, eventually
 from plain_client import PlainClient
 from prometheus_client.parser import text_string_to_metric_families
 from ticketing_server.driver.log import BURST_LINES
@@ -26,7 +26,6 @@ from ticketing_server.testing import (
 )
 
 SECRET = "0123456789abcdef0123456789abcdef"
-WAIT_S = 30.0
 
 pytest_plugins = ["pytester"]
 

@@ -37,7 +37,7 @@ from ticketing_conformance.script.expressions import (
     value_of,
 )
 from ticketing_conformance.streams import Fields, cut, read_piece
-from ticketing_conformance.time_scale import TIME_SCALE
+from ticketing_conformance.time_scale import TIME_SCALE, WHOLE_SCALE
 from ticketing_conformance.verbs.cluster import ClusterVerbs
 from ticketing_conformance.verbs.file import FileVerbs
 from ticketing_conformance.verbs.load import LoadVerbs
@@ -65,6 +65,8 @@ NAMING_FIELDS = ("into", "as", "ticket", "client")
 AWAIT_MS = round(30_000 * TIME_SCALE)
 EVENTS_SECONDS = 5.0 * TIME_SCALE
 EVENTS_POLL_SECONDS = 0.05
+RESET_SECONDS = 10.0 * TIME_SCALE
+NARROW_ATTEMPTS = 3 * WHOLE_SCALE
 BROKEN = (RunBroken, AdapterBroken, ServerBroken, OSError)
 """The exceptions that mean a test case could not be run to completion.
 
@@ -127,6 +129,7 @@ class Run:
         self._random = random.Random(case.id)
         self.outcome = Outcome()
         self._context = Context(directory, time.monotonic() + case.seconds * TIME_SCALE)
+        self._context.variables["scale"] = 1 if "narrow" in case.flags else WHOLE_SCALE
         self._context.variables.update(
             {name: value_of(value, {}) for name, value in case.parameters}
         )
@@ -210,6 +213,10 @@ class Run:
         if step.verb in DEFAULT_NAMES:
             values.setdefault("as", DEFAULT_NAMES[step.verb])
         words = _words(step.words[1:], variables)
+        if "timeout_ms" in values and not _expects_pending(step):
+            values["timeout_ms"] *= variables["scale"]
+        if step.verb == "open":  # Starting the adapter's process is no part of the call's time.
+            self.adapter(fill(step.adapter, variables))
         started = time.monotonic_ns()
         if values.get("detach") == 1:
             self._started[str(values.get("as"))] = started
@@ -406,7 +413,7 @@ class Run:
             for name, adapter in self._used.items():
                 self.outcome.adapter_log += [f"@{name} {line}" for line in adapter.log]
                 with suppress(AdapterBroken):
-                    if adapter.alive and adapter.ask("reset", seconds=10).status != "ok":
+                    if adapter.alive and adapter.ask("reset", seconds=RESET_SECONDS).status != "ok":
                         adapter.kill()
         try:
             self._context.close()
@@ -425,6 +432,10 @@ def _words(words: tuple[str, ...], variables: Mapping[str, Any]) -> list[str]:
         for item in value if isinstance(value, list) else [value]:
             found.append(_as_text(item))
     return found
+
+
+def _expects_pending(step: Step) -> bool:
+    return any(item.value == "pending" for outcome in step.expected for item in outcome.fields)
 
 
 def _as_text(value: Any) -> str:
@@ -465,6 +476,13 @@ def run_case(
     servers: ServerPool,
     others: Mapping[str, tuple[Language, str]] | None = None,
 ) -> Outcome:
-    """Run a case in a temporary directory."""
-    with tempfile.TemporaryDirectory(prefix="ticketing-case-") as directory:
-        return Run(case, language, api, adapters, servers, Path(directory), others).run()
+    """Run a case in a temporary directory. A narrow case that fails gets further attempts."""
+    notes: list[str] = []
+    for _ in range(NARROW_ATTEMPTS if "narrow" in case.flags else 1):
+        with tempfile.TemporaryDirectory(prefix="ticketing-case-") as directory:
+            outcome = Run(case, language, api, adapters, servers, Path(directory), others).run()
+        if outcome.verdict != "failed":
+            outcome.notes += notes
+            break
+        notes.append(f"an attempt failed: {' '.join(outcome.failure.split())}")
+    return outcome

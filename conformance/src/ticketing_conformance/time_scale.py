@@ -20,3 +20,5 @@ def parse_scale(text: str) -> float:
 
 
 TIME_SCALE = parse_scale(os.environ.get(VARIABLE, ""))
+WHOLE_SCALE = math.ceil(TIME_SCALE)
+"""The factor for leases and other durations, which must be whole numbers."""

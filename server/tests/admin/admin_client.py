@@ -9,13 +9,13 @@ from typing import Any
 import grpc
 import grpc.aio
 from google.protobuf.message_factory import GetMessageClass
+from patience import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.log import EventLog
 from ticketing_server.serve import Service
 from ticketing_server.settings.load import gather, load
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Admin"]
-PATIENCE_S = 60.0
 
 
 class Serving:
@@ -66,7 +66,7 @@ class Caller:
             request_serializer=request.SerializeToString,
             response_deserializer=response.FromString,
         )
-        made = call(request(**fields), metadata=self._metadata, timeout=PATIENCE_S)
+        made = call(request(**fields), metadata=self._metadata, timeout=WAIT_S)
         if method.server_streaming:
             return [answer async for answer in made]
         return await made

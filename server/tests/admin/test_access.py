@@ -17,9 +17,10 @@ from typing import Any
 import grpc
 import grpc.aio
 import pytest
-from admin_client import PATIENCE_S, SERVICE, Caller, Serving, calling, serving
+from admin_client import SERVICE, Caller, Serving, calling, serving
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
+from patience import WAIT_S
 from ticketing_server import reloading
 from ticketing_server.settings.load import ADMIN_SECRET_ENV
 from ticketing_server.settings.tls import TlsError
@@ -32,7 +33,7 @@ Body = Callable[[Serving], Coroutine[Any, Any, None]]
 
 def run(body: Body, env: dict[str, str] | None = None, **settings: str) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(3 * PATIENCE_S), serving(env, **settings) as server:
+        async with asyncio.timeout(3 * WAIT_S), serving(env, **settings) as server:
             await body(server)
 
     asyncio.run(bounded())
@@ -64,7 +65,7 @@ def credentials(certificates: Certificates, *, with_own: bool = False) -> grpc.C
 async def health(channel: grpc.aio.Channel, service: str = "") -> int:
     stub = health_pb2_grpc.HealthStub(channel)
     request = health_pb2.HealthCheckRequest(service=service)
-    return int((await stub.Check(request, timeout=PATIENCE_S)).status)
+    return int((await stub.Check(request, timeout=WAIT_S)).status)
 
 
 @pytest.mark.parametrize("transport", ["tcp", "unix"])
@@ -157,7 +158,7 @@ def test_a_reload_takes_new_secrets_and_certificates(
         if by_signal:
             server.service.reload()
         else:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(WAIT_S):
                 while "".join(server.lines).count("reloaded what=admin") < 2:
                     await asyncio.sleep(0.05)
         async with calling(server.target(), "another-secret-of-it", new_credentials) as caller:
@@ -220,7 +221,7 @@ def test_readiness_that_changes_during_the_start_is_told(monkeypatch: pytest.Mon
     async def body(server: Serving) -> None:
         async with calling(server.target()) as caller:
             watch = health_pb2_grpc.HealthStub(caller.channel).Watch(
-                health_pb2.HealthCheckRequest(), timeout=PATIENCE_S
+                health_pb2.HealthCheckRequest(), timeout=WAIT_S
             )
             while (await watch.read()).status != health_pb2.HealthCheckResponse.SERVING:
                 pass
@@ -235,12 +236,12 @@ def test_health_needs_no_secret_and_tells_of_a_drain() -> None:
             for service in ("", SERVICE.full_name):
                 assert await health(caller.channel, service) == serving_status
             watch = health_pb2_grpc.HealthStub(caller.channel).Watch(
-                health_pb2.HealthCheckRequest(), timeout=PATIENCE_S
+                health_pb2.HealthCheckRequest(), timeout=WAIT_S
             )
             with pytest.raises(grpc.aio.AioRpcError, match="UNAUTHENTICATED"):
                 await watch.read()
             await server.service.drain()
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(WAIT_S):
                 while await health(caller.channel) == serving_status:
                     await asyncio.sleep(0.05)
             assert await health(caller.channel) == health_pb2.HealthCheckResponse.NOT_SERVING
@@ -254,7 +255,7 @@ def test_reflection_shows_the_service() -> None:
         request = reflection_pb2.ServerReflectionRequest(list_services="")
         call = stub.ServerReflectionInfo(
             iter([request]),
-            timeout=PATIENCE_S,
+            timeout=WAIT_S,
             metadata=(("authorization", f"Bearer {secret}"),),
         )
         return {
@@ -273,7 +274,7 @@ def test_reflection_shows_the_service() -> None:
             # Send no messages on this call. If a write happened after the server rejected the call,
             # gRPC would report the write failure instead of the server's status.
             refused = reflection_pb2_grpc.ServerReflectionStub(caller.channel).ServerReflectionInfo(
-                timeout=PATIENCE_S, metadata=(("authorization", "Bearer another-secret-of-it"),)
+                timeout=WAIT_S, metadata=(("authorization", "Bearer another-secret-of-it"),)
             )
             assert await refused.code() == grpc.StatusCode.UNAUTHENTICATED
 
@@ -301,6 +302,6 @@ def test_grpc_stays_out_of_processes_that_the_server_starts() -> None:
         "print(os.environ['GRPC_ENABLE_FORK_SUPPORT'], os.environ['GRPC_VERBOSITY'])"
     )
     done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=WAIT_S
     )
     assert done.stdout.split() == ["0", "NONE"]

@@ -8,12 +8,14 @@ import re
 import socket
 import subprocess
 import sys
+import textwrap
 import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import ticketing.sync
+from patience import WAIT_S
 from ticketing_server.admin.cli.command import main
 from ticketing_server.admin.cli.errors import DISK, DONE, NO_ANSWER, REFUSED, USAGE
 from ticketing_server.admin.cli.target import SECRET_FILE_ENV
@@ -138,7 +140,7 @@ def test_force_release_shows_whose_it_was(server: ServerThread, capsys: Capture)
         assert re.fullmatch(
             STATE + r"released:\nTOKEN .*KEYS\n" + rf"{ticket.token} .*holder\S* .*a b\n", text
         )
-        assert lost.wait(60)
+        assert lost.wait(WAIT_S)
         again = refusal(capsys, REFUSED, "force-release", "a b", str(ticket.token), *at)
         assert again == (
             "nobody holds the key a b; see: "
@@ -234,8 +236,18 @@ def test_secrets_from_file_and_environment(
         output(capsys, "status")
         monkeypatch.setenv(ADMIN_SECRET_ENV, "another-secret-of-it")
         assert refusal(capsys, REFUSED, "status") == (
-            "wrong secret; compare it with the server's --admin-secret-file"
+            "wrong secret; compare it with the server's --admin-secret-file. The secret came from"
+            " TICKETING_ADMIN_SECRET, which overrides TICKETING_ADMIN_SECRET_FILE"
         )
+        monkeypatch.delenv(SECRET_FILE_ENV)
+        monkeypatch.setenv(ADMIN_SECRET_ENV, f'"{SECRET}"')
+        assert refusal(capsys, REFUSED, "status").endswith(
+            "came from TICKETING_ADMIN_SECRET, whose quotes count as part of the secret"
+        )
+        stale = tmp_path / "stale"
+        stale.write_text("another-secret-of-it")
+        message = refusal(capsys, REFUSED, "status", "--secret-file", str(stale))
+        assert message.endswith(f"came from the file {str(stale)!a} (--secret-file)")
 
 
 @pytest.fixture(scope="module")
@@ -275,12 +287,14 @@ def test_tls_with_and_without_a_certificate_of_its_own(
         )
 
 
+@pytest.mark.parametrize(("indent", "encoding"), [("", "utf-8"), ("  ", "utf-8"), ("", "utf-16")])
 def test_both_ends_use_every_certificate_of_an_untidy_file(
-    certificates: Certificates, capsys: Capture, tmp_path: Path
+    certificates: Certificates, capsys: Capture, tmp_path: Path, indent: str, encoding: str
 ) -> None:
     def marked(*parts: Path) -> str:
         path = tmp_path / f"marked-{parts[-1].name}"
-        path.write_text("".join(f"\ufeff{part.read_text()}" for part in parts), "utf-8")
+        texts = [textwrap.indent(part.read_text(), indent) for part in parts]
+        path.write_text("".join(f"\ufeff{text}" for text in texts), encoding)
         return str(path)
 
     c = certificates
@@ -341,7 +355,7 @@ def test_the_server_and_the_command_start_without_grpc() -> None:
         "print([m for m in ('grpc', 'google.protobuf') if m in sys.modules])"
     )
     done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=WAIT_S
     )
     assert done.stdout.strip() == "[]"
 
@@ -352,7 +366,7 @@ def test_without_grpc_the_command_says_what_to_install() -> None:
         "from ticketing_server.admin.cli.command import main; sys.exit(main(['status']))"
     )
     done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, timeout=60
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=WAIT_S
     )
     assert (done.returncode, done.stderr) == (
         USAGE,
@@ -370,7 +384,7 @@ def test_output_that_nobody_reads_is_no_error(server: ServerThread) -> None:
         assert process.stderr is not None
         process.stdout.close()
         assert process.stderr.read() == b""
-        assert process.wait(60) == DONE
+        assert process.wait(WAIT_S) == DONE
 
 
 def test_keys_and_reasons_are_shown_as_text(server: ServerThread, capsys: Capture) -> None:

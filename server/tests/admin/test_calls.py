@@ -13,12 +13,12 @@ import pytest
 import ticketing
 import uvloop
 from admin_client import Caller, Serving, calling, serving
+from patience import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.table_choice import choose_table
 from ticketing_server.serve import BindError
 from ticketing_server.settings.table import Settings
 
-PATIENCE_S = 60.0
 LOOPS: dict[str, Callable[[Coroutine[Any, Any, None]], None]] = {
     "asyncio": asyncio.run,
     "uvloop": uvloop.run,
@@ -33,7 +33,7 @@ def run(body: Body, *, loop: str = "asyncio", unix: Path | None = None, **settin
 
     async def bounded() -> None:
         async with (
-            asyncio.timeout(3 * PATIENCE_S),
+            asyncio.timeout(3 * WAIT_S),
             serving(**settings) as server,
             calling(server.target(unix=unix is not None)) as caller,
         ):
@@ -48,7 +48,7 @@ def client(server: Serving, name: str) -> Any:
 
 
 async def until_waiting(server: Serving, count: int) -> None:
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(WAIT_S):
         while server.service.server.dispatcher.counters().waiters_attached < count:
             await asyncio.sleep(0.01)
 
@@ -90,7 +90,7 @@ def test_tickets_and_waiters_in_grant_order(transport: str, tmp_path: Path) -> N
             assert shown.connected
             assert shown.name.startswith("first")
             assert shown.peer.startswith("127.0.0.1:")
-            assert 0 <= shown.held_ms < 1_000 * PATIENCE_S
+            assert 0 <= shown.held_ms < 1_000 * WAIT_S
             assert 0 < shown.left_ms <= 86_400_000
             answer = await caller.call("ListWaiters")
             assert [list(w.keys) for w in answer.waiters] == [[b"a b"], [b"other", b"x"]]
@@ -155,7 +155,7 @@ def test_a_forced_release_tells_the_holder_and_hands_on(loop: str) -> None:
             assert answer.released.token == ticket.token
             assert answer.released.name.startswith("holder")
             assert answer.state.role == pb.ROLE_ALONE
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(WAIT_S):
                 await ticket.wait_lost()
                 granted = await waiting
             assert granted.token > ticket.token

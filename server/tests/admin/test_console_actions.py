@@ -10,6 +10,7 @@ from urllib.parse import urlencode, urlsplit
 
 import pytest
 import ticketing.sync
+from patience import WAIT_S
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.testing import ServerProcess, ServerThread
@@ -28,7 +29,7 @@ def post(
     """Request an action as the console does, and return the response's status and body."""
     host = urlsplit(server.http_url).netloc
     headers = {"Authorization": f"Bearer {secret}", "Origin": origin or f"http://{host}"}
-    connection = HTTPConnection(host, timeout=60)
+    connection = HTTPConnection(host, timeout=WAIT_S)
     connection.request("POST", f"/console/{name}?{urlencode(query)}", headers=headers)
     answer = connection.getresponse()
     text = answer.read().decode().strip()
@@ -87,7 +88,7 @@ def test_the_server_shuts_down(secret_file: str) -> None:
     with ServerProcess(admin_secret_file=secret_file) as server:
         assert post(server, "drain", reason="r") == (200, "The server is shutting down.")
         assert server.process is not None
-        assert server.process.wait(60) == 0
+        assert server.process.wait(WAIT_S) == 0
 
 
 def test_beyond_loopback_actions_need_tls() -> None:

@@ -17,14 +17,13 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from patience import eventually
+from patience import WAIT_S, eventually
 from ticketing_server.admin.cli.command import main
 from ticketing_server.admin.cli.errors import DIRECTORY, DONE, REFUSED, USAGE
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.node_driver import ClusterDriver
 from ticketing_server.testing import ClusterProcesses, ServerProcess, ServerThread, running_cluster
 
-WAIT_S = 60.0
 Capture = pytest.CaptureFixture[str]
 
 

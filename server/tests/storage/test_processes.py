@@ -17,6 +17,7 @@ from random import Random
 import killed_writer
 import pytest
 from history import SMALL, entropy
+from patience import WAIT_S
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import read_identity
@@ -49,7 +50,7 @@ def killed_after(path: Path, delay_s: float) -> int:
     with writing(path) as process:
         time.sleep(delay_s)
         process.kill()
-        output, _ = process.communicate(timeout=30)
+        output, _ = process.communicate(timeout=WAIT_S)
     # The process may have been killed halfway through printing a number.
     whole = output.rpartition(b"\n")[0].split()
     return int(whole[-1]) if whole else 0

@@ -13,6 +13,7 @@ from queue import SimpleQueue
 import pytest
 from faulty_directory import FaultyDirectory
 from history import CLUSTER, FOUNDING, SMALL, entropy
+from patience import WAIT_S
 from ticketing_server.driver.disk import real_directory
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.writer import Events, Writer
@@ -33,7 +34,7 @@ class SlowDirectory(FaultyDirectory):
     def sync(self, name: str) -> None:
         if name.startswith("wal-"):
             self.waiting.set()
-            assert self.gate.wait(30)
+            assert self.gate.wait(WAIT_S)
         super().sync(name)
 
 
@@ -55,7 +56,7 @@ class Loop:
         )
 
     def next(self) -> tuple[str, object]:
-        return self.told.get(timeout=30)
+        return self.told.get(timeout=WAIT_S)
 
 
 def entry(index: int, size: int = 100) -> Entry:
@@ -86,7 +87,7 @@ def test_what_queues_during_a_sync_is_one_group() -> None:
         directory.gate.clear()
         directory.waiting.clear()
         writer.save(save(1))
-        assert directory.waiting.wait(30)
+        assert directory.waiting.wait(WAIT_S)
         for number in range(2, 40):
             writer.save(save(number))
         directory.gate.set()
@@ -101,7 +102,7 @@ def test_installed_snapshot_begins_a_group_and_calls_keep_their_turn() -> None:
         directory.gate.clear()
         directory.waiting.clear()
         writer.save(save(1))
-        assert directory.waiting.wait(30)
+        assert directory.waiting.wait(WAIT_S)
         writer.save(save(2))
         writer.save(Save(3, HardState(2), snapshot, ()), b"file")
         writer.save(_in_term(4, 51))
@@ -152,7 +153,7 @@ def test_closing_waits_for_a_snapshot_that_is_being_written(
     def slow(fd: int) -> None:
         if threading.current_thread().name == "snapshot":
             begun.set()
-            assert goes_on.wait(30)
+            assert goes_on.wait(WAIT_S)
         sync(fd)
 
     monkeypatch.setattr(os, "fdatasync", slow)
@@ -163,7 +164,7 @@ def test_closing_waits_for_a_snapshot_that_is_being_written(
     assert loop.next() == ("synced", 1)
     snapshot = Snapshot(1, 1, 10, CLUSTER)
     writer.put_snapshot(snapshot, b"s" * 1_000, 0)
-    assert begun.wait(30)
+    assert begun.wait(WAIT_S)
 
     def close() -> None:
         writer.close()
@@ -177,7 +178,7 @@ def test_closing_waits_for_a_snapshot_that_is_being_written(
         for other in others:
             stack.enter_context(other.open("wb"))
         goes_on.set()
-        closing.join(30)
+        closing.join(WAIT_S)
     assert not any(other.read_bytes() for other in others)
     again = RealDirectory(tmp_path / "data")
     opened = Store.open(again, entropy(), SMALL)

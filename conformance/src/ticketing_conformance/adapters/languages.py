@@ -18,6 +18,7 @@ from ticketing_server.driver.environment import clean_environment
 
 from ticketing_conformance.adapters.process import Adapter, AdapterBroken, Hello
 from ticketing_conformance.streams import the_spec
+from ticketing_conformance.time_scale import TIME_SCALE
 
 # The harness runs from a repository checkout, so by default its data files are next to its source
 # code. Clients in other repositories and the harness's own tests set TICKETING_CONFORMANCE_DIR to
@@ -28,9 +29,9 @@ HARNESS_DIR = Path(
 ).resolve()
 ROOT_DIR = HARNESS_DIR.parent
 APIS = ("async", "sync")
-BUILD_SECONDS = 900.0
-PROBE_SECONDS = 60.0
-CLEAN_UP_SECONDS = 20.0
+BUILD_SECONDS = 900.0 * TIME_SCALE
+PROBE_SECONDS = 60.0 * TIME_SCALE
+CLEAN_UP_SECONDS = 20.0 * TIME_SCALE
 _REQUIRED = {"language", "runs_on", "probe", "command", "features", "hint"}
 # The harness never runs `tasks`, but files in other repositories may have such a table.
 _FIELDS = _REQUIRED | {"build", "demo_build", "environment", "tasks", "quickstart"}

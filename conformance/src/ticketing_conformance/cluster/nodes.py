@@ -17,9 +17,10 @@ from ticketing_conformance.cluster.disk import SmallDisk
 from ticketing_conformance.cluster.history import Mark
 from ticketing_conformance.cluster.network import Network
 from ticketing_conformance.peers.real_server import RealServer, total
+from ticketing_conformance.time_scale import TIME_SCALE
 
 POLL_SECONDS = 0.02
-LEADER_SECONDS = 20.0
+LEADER_SECONDS = 20.0 * TIME_SCALE
 CLUSTER_SECRET = "cluster-secret-of-the-harness"
 # These ports are always free, because each network namespace has its own set of ports.
 PEER_PORT, CLIENT_PORT, V3_PORT, HTTP_PORT = 7000, 5225, 5226, 5228

@@ -22,10 +22,11 @@ from ticketing_conformance.peers.scripted_server import (
     reserve_port,
 )
 from ticketing_conformance.streams import Connection, cut, the_spec
+from ticketing_conformance.time_scale import TIME_SCALE
 
 ACTIONS = ("hold", "cut", "cut_after", "eof")
-CONNECT_SECONDS = 5.0
-JOIN_SECONDS = 10.0
+CONNECT_SECONDS = 5.0 * TIME_SCALE
+JOIN_SECONDS = 10.0 * TIME_SCALE
 DIRECTIONS = {"up": "client", "down": "server"}
 
 

@@ -18,8 +18,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ticketing_conformance.streams import Connection
+from ticketing_conformance.time_scale import TIME_SCALE
 
-ACCEPT_SECONDS = 20.0
+ACCEPT_SECONDS = 20.0 * TIME_SCALE
 READ_BYTES = 65_536
 
 

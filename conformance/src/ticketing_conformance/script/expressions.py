@@ -10,7 +10,6 @@ from typing import Any
 
 from ticketing_conformance.adapters.values import BadLine, Item, Value, parse_item
 from ticketing_conformance.script.cases import Field
-from ticketing_conformance.time_scale import TIME_SCALE
 
 Variables = Mapping[str, Any]
 
@@ -33,7 +32,7 @@ COMPARISONS: dict[str, Callable[[Any, Any], bool]] = {
     "!~": lambda value, part: part not in value,
 }
 _ESCAPES = {"n": b"\n", "r": b"\r", "t": b"\t", "0": b"\0", "\\": b"\\", '"': b'"'}
-_DURATIONS = ("took_ms", "elapsed_ms")
+_DURATIONS = ("took_ms", "elapsed_ms", "ms")
 _RANGE = re.compile(r"(-?\d+)\.\.(-?\d+)")
 
 
@@ -132,7 +131,7 @@ def mismatch(expected: Field, got: Mapping[str, Value], variables: Variables) ->
     """Describe how a field differs from its expected value, or return "" if it matches.
 
     `*` matches any value, and `a..b` matches any integer from a to b. `absent` means that the field
-    must not be present.
+    must not be present. The variable `scale` multiplies the upper bound of a measured duration.
     """
     if expected.value == "absent" and expected.operator == "=":
         return f"{expected.name} is there" if expected.name in got else ""
@@ -141,14 +140,16 @@ def mismatch(expected: Field, got: Mapping[str, Value], variables: Variables) ->
     value: Value | Item = got[expected.name]
     if expected.value == "*":
         return ""
+    scale = variables.get("scale", 1) if expected.name in _DURATIONS else 1
     span = _RANGE.fullmatch(fill(expected.value, variables)) if '"' not in expected.value else None
     if span and expected.operator == "=":
-        if isinstance(value, int) and int(span[1]) <= value <= int(span[2]):
+        low, high = int(span[1]), int(span[2]) * scale
+        if isinstance(value, int) and low <= value <= high:
             return ""
-        return f"{expected.name} is {value!r}, expected {span[1]} to {span[2]}"
+        return f"{expected.name} is {value!r}, expected {low} to {high}"
     wanted = value_of(expected.value, variables)
-    if expected.name in _DURATIONS and expected.operator in ("<", "<=") and isinstance(wanted, int):
-        wanted = round(wanted * TIME_SCALE)
+    if expected.operator in ("<", "<=") and isinstance(wanted, int):
+        wanted *= scale
     if expected.operator in ("~", "!~") and not isinstance(wanted, bytes):
         wanted = str(wanted).encode("utf-8")
     if isinstance(value, list) and not isinstance(wanted, list):

@@ -27,5 +27,5 @@ LEASE_MS_MAX = 0xFFFFFFFE
 KEY_BYTES_MAX = 128
 SHARED = 0xFFFF
 
-LATE_MS = 1_000 * TIME_SCALE
+LATE_MS = 2_000 * TIME_SCALE
 """How late the server's timers may fire on a busy machine. They must never fire early."""

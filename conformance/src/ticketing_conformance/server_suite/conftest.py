@@ -21,6 +21,7 @@ from ticketing_conformance.server_suite.servers import (
     given_server,
     start_server,
 )
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 Connect = Callable[..., RawClient]
 ConnectV3 = Callable[..., RawV3Client]
@@ -211,8 +212,9 @@ def connect_v3(server: Server) -> Iterator[ConnectV3]:
 
 @pytest.fixture
 def brisk(shared_server: StartServer) -> StartedServer:
-    """A server with a keep-alive interval of 1 s and a reattach grace period of 2 s."""
-    return shared_server("--keepalive", "1s", "--reattach-grace", "2s")
+    """A server with a keep-alive interval of 1 s and a reattach grace period of 2 s, scaled."""
+    keepalive, grace = f"{WHOLE_SCALE}s", f"{2 * WHOLE_SCALE}s"
+    return shared_server("--keepalive", keepalive, "--reattach-grace", grace)
 
 
 @pytest.fixture

@@ -27,6 +27,7 @@ from ticketing_spec.codec import (
 )
 
 from ticketing_conformance.streams import spec_of, the_spec
+from ticketing_conformance.time_scale import TIME_SCALE
 
 SPEC = the_spec()
 
@@ -36,7 +37,7 @@ WAIT_FOREVER = 0xFFFFFFFF
 NEVER_A_TOKEN = 0xFFFFFFFFFFFFFFFF
 """A token that is never issued, so a release request that uses it has no effect."""
 
-RECEIVE_S = 30.0
+RECEIVE_S = 30.0 * TIME_SCALE
 """How long to wait for an expected frame. The limit is high enough for a busy machine."""
 LABEL = b"suite;raw/1"
 NO_VERDICT = "no verdict"

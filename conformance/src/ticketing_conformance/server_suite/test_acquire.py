@@ -10,6 +10,7 @@ from ticketing_conformance.server_suite.codes import LATE_MS, LEASE_MS_MAX, LEAS
 from ticketing_conformance.server_suite.conftest import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, acquire_bytes
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-ACQUIRE-FREE")
@@ -144,12 +145,12 @@ def test_the_same_acquire_again_starts_the_lease_again(connect: Connect, key: by
 def test_the_same_acquire_again_never_shortens_the_lease(connect: Connect, key: bytes) -> None:
     client = connect()
     started = time.monotonic()
-    request_id = client.acquire(key, lease_ms=1_000)
+    request_id = client.acquire(key, lease_ms=1_000 * WHOLE_SCALE)
     token = client.expect("granted", request_id)["token"]
     client.acquire(key, lease_ms=1, request_id=request_id)
     assert client.expect("granted", request_id)["token"] == token
     client.take("dropped", token=token)
-    assert (time.monotonic() - started) * 1000 >= 1_000
+    assert (time.monotonic() - started) * 1000 >= 1_000 * WHOLE_SCALE
 
 
 @requirement("REQ-ACQUIRE-WAITS")
@@ -187,10 +188,10 @@ def test_a_waiter_sent_again_has_its_new_wait(connect: Connect, key: bytes) -> N
 def test_a_waiter_sent_again_may_get_a_longer_wait(connect: Connect, key: bytes) -> None:
     holder, waiter = connect(), connect()
     token = holder.hold(key)
-    request_id = waiter.acquire(key, wait_ms=1_500)
+    request_id = waiter.acquire(key, wait_ms=1_500 * WHOLE_SCALE)
     waiter.acquire(key, wait_ms=WAIT_FOREVER, request_id=request_id)
     waiter.settle()
-    time.sleep(1.8)
+    time.sleep(1.8 * WHOLE_SCALE)
     waiter.expect_quiet()
     holder.release(key, token)
     waiter.expect("granted", request_id)

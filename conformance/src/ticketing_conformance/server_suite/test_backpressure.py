@@ -21,10 +21,11 @@ from ticketing_conformance.server_suite.raw import (
     acquire_bytes,
 )
 from ticketing_conformance.server_suite.servers import StartedServer
+from ticketing_conformance.time_scale import TIME_SCALE
 
 GROWTH_BYTES_MAX = 48 << 20
 """The maximum amount of memory that the server may use for a client that never reads."""
-SLOWEST_S = 15
+SLOWEST_S = 15 * TIME_SCALE
 """The longest that a ping may take while another client is flooding the server.
 
 The limit is generous enough for a busy machine.

@@ -9,6 +9,7 @@ from __future__ import annotations
 from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-CANCEL-WAITER")
@@ -29,9 +30,9 @@ def test_a_cancelled_waiter_leaves(connect: Connect, key: bytes) -> None:
 def test_nothing_of_an_owner_follows_its_c(connect: Connect, key: bytes) -> None:
     holder, waiter = connect(), connect()
     holder.hold(key)
-    gone = waiter.acquire(key, wait_ms=150)
+    gone = waiter.acquire(key, wait_ms=1_000 * WHOLE_SCALE)
     waiter.expect("cancelled", waiter.cancel(key, gone))
-    other = waiter.acquire(key, wait_ms=400)
+    other = waiter.acquire(key, wait_ms=1_100 * WHOLE_SCALE)
     waiter.expect("timed_out", other)
     waiter.expect_quiet()
 

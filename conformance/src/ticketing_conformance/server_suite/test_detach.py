@@ -15,6 +15,7 @@ from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, RawClient
 from ticketing_conformance.server_suite.reconnecting import again, cut
 from ticketing_conformance.server_suite.servers import StartedServer
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 CUTS = ["close", "shutdown", "reset"]
 
@@ -187,7 +188,7 @@ def test_a_detached_waiter_leaves_after_the_grace(
     behind = later.acquire(key, wait_ms=WAIT_FOREVER)
     later.settle()
     cut(first, "shutdown")
-    pinging_for(2.6, holder, later)
+    pinging_for(2.6 * WHOLE_SCALE, holder, later)
     # The client has lost its place in the queue, so the other waiter is now ahead of it.
     second = again(connect, first, at=brisk)
     second.acquire(key, wait_ms=WAIT_FOREVER, request_id=waiting)
@@ -212,7 +213,7 @@ def test_a_waiter_that_comes_back_within_the_grace_has_no_grace_running(
     cut(first, "shutdown")
     second = again(connect, first, at=brisk)
     second.acquire(key, wait_ms=WAIT_FOREVER, request_id=waiting)
-    pinging_for(2.6, holder, second, later)
+    pinging_for(2.6 * WHOLE_SCALE, holder, second, later)
     holder.expect("cancelled", holder.cancel(key, 1))
     token = second.expect("granted", waiting)["token"]
     later.expect_quiet()
@@ -226,13 +227,13 @@ def test_a_wait_that_ends_while_detached_leaves_without_a_reply(
 ) -> None:
     holder, first, later = connect(), connect(), connect()
     token = holder.hold(key)
-    waiting = first.acquire(key, wait_ms=1_000)
+    waiting = first.acquire(key, wait_ms=1_000 * WHOLE_SCALE)
     first.settle()
     later_id = later.acquire(key, wait_ms=WAIT_FOREVER)
     later.settle()
     cut(first, "shutdown")
     second = again(connect, first)
-    time.sleep(1.2)
+    time.sleep(1.2 * WHOLE_SCALE)
     second.expect_quiet()
     # The client has lost its place, so it now joins the end of the queue.
     second.acquire(key, wait_ms=WAIT_FOREVER, request_id=waiting)

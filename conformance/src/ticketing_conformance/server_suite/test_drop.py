@@ -11,6 +11,7 @@ from ticketing_conformance.server_suite.codes import LEASE_OVER, RELEASED_BY_OTH
 from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-DROP-CONNECTION")
@@ -18,7 +19,7 @@ def test_a_drop_goes_to_the_connection_that_the_client_has_now(
     connect: Connect, key: bytes
 ) -> None:
     first = connect()
-    token = first.hold(key, lease_ms=700)
+    token = first.hold(key, lease_ms=1_000 * WHOLE_SCALE)
     second = connect(client_id=first.client_id, connection=2, first_id=first.next_id)
     second.take("dropped", token=token, reason=LEASE_OVER)
     second.expect_quiet()
@@ -47,8 +48,8 @@ def test_a_drop_comes_after_the_grant_and_the_extend_of_its_token(
     request_id = client.acquire(key, lease_ms=1)
     names = [client.take().name for _ in range(2)]
     assert names == ["granted", "dropped"]
-    token = client.hold(key, lease_ms=300)
-    extend = client.extend(key, token, 300)
+    token = client.hold(key, lease_ms=1_000 * WHOLE_SCALE)
+    extend = client.extend(key, token, 1_000 * WHOLE_SCALE)
     frames = [client.take() for _ in range(2)]
     assert [frame.name for frame in frames] == ["extended", "dropped"]
     assert frames[0].fields["request_id"] == extend
@@ -58,10 +59,10 @@ def test_a_drop_comes_after_the_grant_and_the_extend_of_its_token(
 @requirement("REQ-RELEASE-TELLS", "REQ-LEASE-TELLS")
 def test_a_drop_is_told_once(connect: Connect, key: bytes) -> None:
     holder, other = connect(), connect()
-    token = holder.hold(key, lease_ms=400)
+    token = holder.hold(key, lease_ms=1_000 * WHOLE_SCALE)
     other.expect("released", other.release(key, token))
     holder.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
-    time.sleep(0.6)  # until after the lease would have ended
+    time.sleep(1.2 * WHOLE_SCALE)  # until after the lease would have ended
     holder.expect_quiet()
     other.expect_quiet()
 

@@ -7,42 +7,44 @@ import time
 from ticketing_conformance.server_suite.codes import LEASE_OVER, RELEASED_BY_OTHER_CLIENT
 from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-EXTEND-LATER", "REQ-EXTEND-LEFT")
 def test_an_extend_moves_the_end(connect: Connect, key: bytes) -> None:
     client = connect()
-    token = client.hold(key, lease_ms=2_000)
+    token = client.hold(key, lease_ms=2_000 * WHOLE_SCALE)
     time.sleep(0.2)
     sent = time.monotonic()
-    left = client.expect("extended", client.extend(key, token, 3_000))["lease_ms"]
-    assert 2_999 <= left <= 3_000
+    left = client.expect("extended", client.extend(key, token, 3_000 * WHOLE_SCALE))["lease_ms"]
+    assert 3_000 * WHOLE_SCALE - 1 <= left <= 3_000 * WHOLE_SCALE
     client.take("dropped", token=token, reason=LEASE_OVER)
-    assert (time.monotonic() - sent) * 1000 >= 3_000
+    assert (time.monotonic() - sent) * 1000 >= 3_000 * WHOLE_SCALE
 
 
 @requirement("REQ-EXTEND-NEVERSHORT", "REQ-EXTEND-LEFT")
 def test_an_extend_never_shortens(connect: Connect, key: bytes) -> None:
     client = connect()
     started = time.monotonic()
-    token = client.hold(key, lease_ms=1_000)
+    lease_ms = 1_000 * WHOLE_SCALE
+    token = client.hold(key, lease_ms=lease_ms)
     held = time.monotonic()
     asked = time.monotonic()
     left = client.expect("extended", client.extend(key, token, 1))["lease_ms"]
     answered = time.monotonic()
-    assert left >= 1_000 - (answered - started) * 1000 - 1
-    assert left <= 1_000 - max(0.0, asked - held) * 1000
+    assert left >= lease_ms - (answered - started) * 1000 - 1
+    assert left <= lease_ms - max(0.0, asked - held) * 1000
     client.take("dropped", token=token, reason=LEASE_OVER)
-    assert (time.monotonic() - started) * 1000 >= 1_000
+    assert (time.monotonic() - started) * 1000 >= lease_ms
 
 
 @requirement("REQ-EXTEND-LATER")
 def test_extends_may_follow_one_another(connect: Connect, key: bytes) -> None:
     client, other = connect(), connect()
-    token = client.hold(key, lease_ms=1_500)
+    token = client.hold(key, lease_ms=1_500 * WHOLE_SCALE)
     for _ in range(5):
-        time.sleep(0.4)
-        client.expect("extended", client.extend(key, token, 1_500))
+        time.sleep(0.4 * WHOLE_SCALE)
+        client.expect("extended", client.extend(key, token, 1_500 * WHOLE_SCALE))
     assert not other.is_free(key)
     client.expect("released", client.release(key, token))
 
@@ -72,8 +74,8 @@ def test_who_extends_is_the_client_of_the_ticket_from_then_on(connect: Connect, 
 @requirement("REQ-EXTEND-MOVES", "REQ-LEASE-TELLS")
 def test_an_heir_hears_that_the_lease_is_over(connect: Connect, key: bytes) -> None:
     holder, heir = connect(), connect()
-    token = holder.hold(key, lease_ms=300)
-    heir.expect("extended", heir.extend(key, token, 500))
+    token = holder.hold(key, lease_ms=1_000 * WHOLE_SCALE)
+    heir.expect("extended", heir.extend(key, token, 1_200 * WHOLE_SCALE))
     heir.take("dropped", token=token, reason=LEASE_OVER)
     holder.expect_quiet()
 

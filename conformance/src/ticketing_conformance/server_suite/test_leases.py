@@ -14,6 +14,7 @@ from ticketing_conformance.server_suite.codes import LATE_MS, LEASE_OVER
 from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-LEASE-OVER", "REQ-LEASE-TELLS", "REQ-TIME-NEVEREARLY", "REQ-TIME-EXACT")
@@ -86,8 +87,9 @@ def test_a_chain_of_leases_gives_each_its_whole_length(connect: Connect, key: by
 @requirement("REQ-TIME-ORDER")
 def test_leases_end_by_deadline(connect: Connect, keys: list[bytes]) -> None:
     client = connect()
-    leases = [900, 300, 600, 100, 750, 450, 200, 1_000]
-    tokens = {client.hold(k, lease_ms=ms): ms for k, ms in zip(keys, leases, strict=False)}
+    leases = [ms * WHOLE_SCALE for ms in (1_500, 600, 1_200, 300, 900)]
+    ids = {client.acquire(k, lease_ms=ms): ms for k, ms in zip(keys, leases, strict=False)}
+    tokens = {client.expect("granted", request_id)["token"]: ms for request_id, ms in ids.items()}
     order = [tokens[client.take("dropped").fields["token"]] for _ in leases]
     assert order == sorted(leases)
 
@@ -107,12 +109,13 @@ def test_many_different_leases_each_end_in_time(connect: Connect, key: bytes) ->
 def test_tickets_stay_when_their_connection_ends(connect: Connect, key: bytes) -> None:
     started = time.monotonic()
     holder = connect()
-    holder.hold(key, lease_ms=800)
+    lease_ms = 1_500 * WHOLE_SCALE
+    holder.hold(key, lease_ms=lease_ms)
     holder.close()
     waiter = connect()
     assert not waiter.is_free(key)
     waiter.expect("granted", waiter.acquire(key, wait_ms=WAIT_FOREVER))
-    assert 800 <= (time.monotonic() - started) * 1000 <= 800 + LATE_MS
+    assert lease_ms <= (time.monotonic() - started) * 1000 <= lease_ms + LATE_MS
 
 
 @requirement("REQ-RELEASE-OLD")

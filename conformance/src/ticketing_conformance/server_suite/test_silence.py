@@ -11,6 +11,7 @@ from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, acquire_bytes
 from ticketing_conformance.server_suite.servers import StartedServer
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-SILENCE-CLOSE", "REQ-TIME-NEVEREARLY")
@@ -18,10 +19,10 @@ from ticketing_conformance.server_suite.servers import StartedServer
 def test_a_silent_connection_is_closed(connect: Connect, brisk: StartedServer) -> None:
     client = connect(brisk, hello=False)
     started = time.monotonic()
-    assert client.hello()["keepalive_s"] == 1
+    assert client.hello()["keepalive_s"] == WHOLE_SCALE
     client.expect_refusal(IDLE_TIMEOUT)
     took_ms = (time.monotonic() - started) * 1000
-    assert 3_000 <= took_ms <= 3_000 + LATE_MS
+    assert 3_000 * WHOLE_SCALE <= took_ms <= 3_000 * WHOLE_SCALE + LATE_MS
 
 
 @requirement("REQ-SILENCE-CLOSE")
@@ -39,7 +40,7 @@ def test_the_default_keep_alive_closes_after_fifteen_seconds(connect: Connect) -
 def test_pings_keep_a_connection(connect: Connect, brisk: StartedServer) -> None:
     client = connect(brisk)
     for _ in range(4):
-        time.sleep(1)
+        time.sleep(WHOLE_SCALE)
         client.ping()
     client.expect_quiet()
 
@@ -50,7 +51,7 @@ def test_half_a_frame_is_not_silence(connect: Connect, brisk: StartedServer, key
     client = connect(brisk)
     for byte in acquire_bytes(1, key)[:5]:
         client.send_bytes(bytes([byte]))
-        time.sleep(0.8)
+        time.sleep(0.8 * WHOLE_SCALE)
     client.send_bytes(acquire_bytes(1, key)[5:])
     client.expect("granted", 1)
 
@@ -67,10 +68,11 @@ def test_a_silent_connection_that_only_receives_is_closed(
     client = connect(brisk)
     started = time.monotonic()
     for number in range(1, 12):
-        client.send_bytes(acquire_bytes(number, b"%s%d" % (key, number), lease_ms=400 * number))
+        lease_ms = 400 * WHOLE_SCALE * number
+        client.send_bytes(acquire_bytes(number, b"%s%d" % (key, number), lease_ms=lease_ms))
     client.next_id = 100
     frames = client.drain_until_end()
-    assert time.monotonic() - started >= 3
+    assert time.monotonic() - started >= 3 * WHOLE_SCALE
     assert frames[-1].name == "error"
     assert frames[-1].fields["code"] == IDLE_TIMEOUT
     assert sum(frame.name == "dropped" for frame in frames) >= 3
@@ -86,7 +88,7 @@ def test_a_waiter_that_fell_silent_is_detached(
     silent.acquire(key, wait_ms=WAIT_FOREVER)
     silent.settle()
     behind = later.acquire(key, wait_ms=WAIT_FOREVER)
-    until = time.monotonic() + 4
+    until = time.monotonic() + 4 * WHOLE_SCALE
     while time.monotonic() < until:
         holder.ping()
         later.ping()

@@ -24,6 +24,7 @@ from ticketing_conformance.server_suite.raw_v3 import (
     RawV3Client,
     acquire_v3_bytes,
 )
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 FORBIDDEN = [b" ", b"\n", b"\r"]
 
@@ -346,9 +347,9 @@ def test_an_extend_of_version_4_lengthens_a_lease_of_version_3(
     connect: Connect, connect_v3: ConnectV3, key: bytes
 ) -> None:
     four, three = connect(), connect_v3()
-    token = three.hold(key, lease_s=1)
+    token = three.hold(key, lease_s=WHOLE_SCALE)
     four.expect("extended", four.extend(key, token, 60_000))
-    time.sleep(1.3)
+    time.sleep(1.3 * WHOLE_SCALE)
     three.expect("released", three.release(key, token))
     four.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
 

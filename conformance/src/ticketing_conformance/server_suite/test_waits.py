@@ -10,6 +10,7 @@ from ticketing_conformance.server_suite.codes import LATE_MS
 from ticketing_conformance.server_suite.conftest import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, acquire_bytes
+from ticketing_conformance.time_scale import WHOLE_SCALE
 
 
 @requirement("REQ-ACQUIRE-WAITEND", "REQ-TIME-NEVEREARLY", "REQ-TIME-EXACT")
@@ -29,7 +30,7 @@ def test_a_wait_ends_at_its_deadline(connect: Connect, key: bytes, wait_ms: int)
 def test_waits_of_one_queue_end_by_deadline_not_by_place(connect: Connect, key: bytes) -> None:
     holder, waiter = connect(), connect()
     holder.hold(key)
-    waits = [900, 300, 600, 100, 750, 450]
+    waits = [ms * WHOLE_SCALE for ms in (1_500, 600, 1_200, 300, 900)]
     ids = {waiter.acquire(key, wait_ms=wait_ms): wait_ms for wait_ms in waits}
     order = [ids[waiter.take("timed_out").fields["request_id"]] for _ in waits]
     assert order == sorted(waits)

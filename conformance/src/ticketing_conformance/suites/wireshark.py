@@ -19,12 +19,13 @@ from ticketing_spec.model import SPEC_DIR
 
 from ticketing_conformance.results import Result
 from ticketing_conformance.streams import GREETING_BYTES, read_stream, the_spec
+from ticketing_conformance.time_scale import TIME_SCALE
 
 DISSECTOR = SPEC_DIR / "dist" / "ticketing.lua"
 SERVER_PORT = 5225
 SEGMENT_BYTES = 1400
 CONNECTIONS_MAX = 200
-TSHARK_SECONDS = 240.0
+TSHARK_SECONDS = 240.0 * TIME_SCALE
 _COLUMNS = ("tcp.srcport", "tcp.dstport", "ticketing.op", "ticketing.request_id")
 _MARK = "_ws.expert.message"
 # Identifies Wireshark's expert messages about TCP connection setup, which the harness ignores.

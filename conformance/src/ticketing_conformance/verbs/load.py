@@ -27,10 +27,11 @@ from ticketing_conformance.cluster.history import (
 )
 from ticketing_conformance.cluster.nodes import now_ns
 from ticketing_conformance.script.context import SECRET, Arguments, Context, StepFailed
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_conformance.verbs.cluster import ClusterVerbs
 
-READY_SECONDS = 60.0
-END_SECONDS = 30.0
+READY_SECONDS = 60.0 * TIME_SCALE
+END_SECONDS = 30.0 * TIME_SCALE
 OPEN_MS = 30_000
 CLIENT = "load"
 

@@ -37,8 +37,9 @@ from ticketing_conformance.streams import (
     spec_of,
     the_spec,
 )
+from ticketing_conformance.time_scale import TIME_SCALE
 
-CONNECT_SECONDS = 10.0
+CONNECT_SECONDS = 10.0 * TIME_SCALE
 ACCEPTED = b"\x01"
 # Protocol version 3 stores each duration in a single byte, as a number of seconds. The durations
 # below fit in a byte and are long enough for every test case.
