@@ -198,7 +198,7 @@ def test_no_other_program_is_needed(folder: Path, monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.parametrize(
-    ("source", "said"), [("client.key", "does not belong to"), ("ca.pem", "contains no usable")]
+    ("source", "said"), [("client.key", "does not belong to"), ("ca.pem", "contains no private")]
 )
 def test_an_authority_that_cannot_sign_is_refused(
     folder: Path, capsys: pytest.CaptureFixture[str], source: str, said: str

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from patience import WAIT_S
 from test_settings import GOOD_SECRET, corrected, refusal_of, settings_of
 from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.admin.cli.parsing import SLOT
@@ -15,7 +16,7 @@ from ticketing_server.settings.table import SETTINGS
 
 
 def run_advice(message: str) -> None:
-    subprocess.run(["sh", "-ec", message.rpartition("try: ")[2]], check=True, timeout=60)
+    subprocess.run(["sh", "-ec", message.rpartition("try: ")[2]], check=True, timeout=WAIT_S)
 
 
 @pytest.mark.parametrize("form", ["{}\r", " {} ", "{}\n", "\t{}\xa0"])
@@ -138,6 +139,59 @@ def test_a_data_directory_is_not_replaced_by_another(tmp_path: Path) -> None:
     message = refusal_of(data_dir=path)
     assert f"try: mkdir -p {tmp_path / 'new'} && " in message
     assert corrected(message) == ({}, {"data-dir": [path]})
+
+
+@pytest.fixture
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A new home directory. The working directory is its parent."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    (tmp_path / "home").mkdir()
+    return tmp_path / "home"
+
+
+@pytest.mark.parametrize("text", ["~/tk", "$HOME/tk", "${HOME}/tk", "~", "$HOME"])
+def test_a_data_directory_that_nothing_expanded_is_refused(text: str, home: Path) -> None:
+    real = str(home / text.partition("/")[2])
+    message = refusal_of({"TICKETING_DATA_DIR": text})
+    assert f"TICKETING_DATA_DIR: nothing expanded {text.partition('/')[0]} in" in message
+    assert "mkdir" not in message
+    assert corrected(message) == ({"TICKETING_DATA_DIR": real}, {})
+
+
+@pytest.mark.usefixtures("home")
+def test_no_advice_creates_a_directory_that_looks_like_the_home_directory() -> None:
+    assert "mkdir" not in refusal_of(data_dir="data/$NOT_SET/tk")
+    assert f"mkdir -p '{Path.cwd()}/~' " in refusal_of(data_dir="./~/tk")
+
+
+@pytest.mark.parametrize("name", ["~", "$HOME"])
+@pytest.mark.usefixtures("home")
+def test_a_directory_with_such_a_name_still_opens(name: str) -> None:
+    Path(name).mkdir()
+    for text in (name, f"{name}/tk", "new-$NAME"):
+        assert settings_of(data_dir=text).data_dir == Path(text)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "restore --snapshot=backup --data-dir=~/tk",
+        "restore --snapshot=~/tk --data-dir=data",
+        "grow --data-dir=$HOME/tk",
+        "snapshot ~/tk",
+        "status --secret-file=~/tk",
+        "status --tls-ca=~/tk",
+        "status --address=unix:~/tk",
+    ],
+)
+def test_the_admin_command_gives_the_real_path_too(
+    words: str, home: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert admin(words.split()) == 2
+    message = capsys.readouterr().err
+    assert "nothing expanded" in message
+    assert f"{home}/tk" in message
 
 
 def test_no_advice_overwrites_a_secret_file(

@@ -5,14 +5,19 @@ from __future__ import annotations
 import os
 import shutil
 import ssl
+import subprocess
 import time
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
+from ticketing_server.authority import new_authority
 from ticketing_server.settings.table import TlsFiles
 from ticketing_server.settings.tls import TlsError, TlsReloader
-from ticketing_server.testing import Certificates, make_certificates
+from ticketing_server.testing import Certificates, ServerProcess, free_ports, make_certificates
 
 
 @pytest.fixture(scope="module")
@@ -189,13 +194,34 @@ def test_the_first_certificate_to_expire_counts(certificates: Certificates, tmp_
     assert days == {"server": 365 * 60, "client_ca": 30}
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("name", ["server.pem", "server.key", "ca.pem"])
-def test_files_from_windows_are_read_or_refused_with_their_cause(name: str, tmp_path: Path) -> None:
+def test_files_from_windows_are_read(name: str, encoding: str, tmp_path: Path) -> None:
     made = make_certificates(tmp_path)
     files = TlsFiles(made.server_cert, made.server_key, made.ca)
     expected, text = TlsReloader(files).expires_unix_s, (tmp_path / name).read_text()
-    (tmp_path / name).write_text(text, "utf-8-sig", newline="\r\n")
+    (tmp_path / name).write_text(text, encoding, newline="\r\n")
     assert TlsReloader(files).expires_unix_s == expected
-    (tmp_path / name).write_text(text, "utf-16", newline="\r\n")
-    with pytest.raises(TlsError, match=f"{name}' is UTF-16; save it as UTF-8"):
-        TlsReloader(files)
+
+
+@pytest.mark.slow
+def test_a_revocation_list_gets_a_warning_on_the_other_ports_too(tmp_path: Path) -> None:
+    made, now = make_certificates(tmp_path), datetime.now(UTC)
+    authority = new_authority("ca", timedelta(1))
+    builder = x509.CertificateRevocationListBuilder(authority.certificate.subject, now, now)
+    revoked = builder.sign(authority.key, hashes.SHA256()).public_bytes(Encoding.PEM)
+    made.ca.write_bytes(made.ca.read_bytes() + revoked)
+    ports = iter(free_ports(6))
+    nodes = ",".join(f"127.0.0.1:{port}/127.0.0.1:{next(ports)}" for port in ports)
+    words = [
+        "--check", f"--cluster={nodes}", "--slot=0", f"--data-dir={tmp_path / 'data'}",
+        "--http-listen=off", "--admin-listen=127.0.0.1:0",
+        f"--peer-tls-ca={made.ca}", f"--admin-tls-client-ca={made.ca}",
+    ]  # fmt: skip
+    for port in ("peer", "admin"):
+        words += [f"--{port}-tls-cert={made.server_cert}", f"--{port}-tls-key={made.server_key}"]
+    done = subprocess.run(
+        [*ServerProcess.command(), *words], capture_output=True, text=True, check=True
+    )
+    for flag in ("--peer-tls-ca", "--admin-tls-client-ca"):
+        assert f"{flag}: '{made.ca}' contains a revocation list" in done.stderr

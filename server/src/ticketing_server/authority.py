@@ -17,6 +17,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from ticketing_server.settings import pem
+
 LOCALHOST = ("localhost", "127.0.0.1", "::1")
 _BACKDATED = timedelta(days=1)
 """Certificates are valid from the day before, so that machines whose clocks lag accept them."""
@@ -34,12 +36,12 @@ class Credential:
 
     def save(self, folder: Path, stem: str) -> tuple[Path, Path]:
         """Write `<stem>.pem`, and `<stem>.key` for the owner only. Return their paths."""
-        pem = serialization.Encoding.PEM
+        text = serialization.Encoding.PEM
         cert_path, key_path = folder / f"{stem}.pem", folder / f"{stem}.key"
-        cert_path.write_bytes(self.certificate.public_bytes(pem))
+        cert_path.write_bytes(self.certificate.public_bytes(text))
         key_path.touch(0o600)
         plain = serialization.NoEncryption()
-        key_path.write_bytes(self.key.private_bytes(pem, serialization.PrivateFormat.PKCS8, plain))
+        key_path.write_bytes(self.key.private_bytes(text, serialization.PrivateFormat.PKCS8, plain))
         return cert_path, key_path
 
 
@@ -53,14 +55,15 @@ def new_authority(name: str, valid_for: timedelta) -> Credential:
 def load_authority(cert_path: Path, key_path: Path) -> Credential:
     """Read a certificate authority, raising OSError or ValueError if it can't be used."""
     try:
-        certificate = x509.load_pem_x509_certificate(cert_path.read_bytes())
+        blocks = pem.tidy(cert_path.read_bytes(), is_chain=False)
+        certificate = x509.load_pem_x509_certificate(b"".join(blocks))
         public = certificate.public_key()
-    except (ValueError, UnsupportedAlgorithm) as error:
+    except (ValueError, UnsupportedAlgorithm, pem.PemError) as error:
         raise ValueError(f"{cert_path} contains no usable certificate: {error}") from None
     try:
-        key = serialization.load_pem_private_key(key_path.read_bytes(), None)
-    except TypeError:
-        raise ValueError(f"{key_path} is encrypted; use a copy without a password") from None
+        key = serialization.load_pem_private_key(pem.key(key_path.read_bytes()), None)
+    except pem.PemError as error:
+        raise ValueError(f"{key_path} {error}") from None
     except (ValueError, UnsupportedAlgorithm) as error:
         raise ValueError(f"{key_path} contains no usable private key: {error}") from None
     if not isinstance(key, _Key):

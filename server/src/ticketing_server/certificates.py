@@ -13,12 +13,13 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
 from typing import NoReturn
 
 from ticketing_server.settings import hints
+from ticketing_server.settings.as_written import trimmed, unexpanded
 
 AUTHORITY_DAYS, CERTIFICATE_DAYS = 3_650, 730
 _AUTHORITY, _ISSUED = ("ca.pem", "ca.key"), ("server.pem", "server.key", "client.pem", "client.key")
@@ -73,7 +74,10 @@ class _Request:
 
 
 def run(words: Sequence[str]) -> str:
-    """Create the requested files, and return instructions for using them."""
+    """Create the requested files, and return instructions for using them.
+
+    If the authority expires before the new certificates, print a warning to standard error.
+    """
     request = _parse(words)
     try:
         _check_files(request)
@@ -81,10 +85,18 @@ def run(words: Sequence[str]) -> str:
         # Existing files are replaced only after all new files have been created.
         request.folder.mkdir(mode=0o755, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=request.folder, prefix=".making-") as name:
-            _make(Path(name), request)
+            issued_end, authority_end = _make(Path(name), request)
     except OSError as error:
         raise CertificatesError(f"{error.filename or request.folder}: {error.strerror}") from None
-    return _advice(request)
+    if authority_end < issued_end:
+        verb = "expired" if authority_end < datetime.now(UTC) else "expires"
+        print(
+            f"ticketing-server: warning: the authority in ca.pem {verb} on {authority_end.date()},"
+            " and its certificates don't work after that day; make a new authority in another"
+            " directory",
+            file=sys.stderr,
+        )
+    return _advice(request, min(issued_end, authority_end))
 
 
 class _Parser(argparse.ArgumentParser):
@@ -100,7 +112,7 @@ def _parse(words: Sequence[str]) -> _Request:
         " to each other.",
         allow_abbrev=False,
     )
-    parser.add_argument("folder", metavar="DIR", type=Path, help="the directory for the files")
+    parser.add_argument("folder", metavar="DIR", help="the directory for the files")
     parser.add_argument(
         "--host",
         action="append",
@@ -114,8 +126,11 @@ def _parse(words: Sequence[str]) -> _Request:
         help="keep the authority in DIR, and replace the certificates of servers and clients",
     )
     given = parser.parse_args(list(words))
-    hosts = [host.strip() for text in given.host for host in text.split(",")]
-    return _Request(given.folder, tuple(dict.fromkeys(map(_checked_host, hosts))), given.renew)
+    if problem := unexpanded(given.folder):
+        raise CertificatesError(problem)
+    hosts = [trimmed(host) for text in given.host for host in text.split(",")]
+    checked = tuple(dict.fromkeys(map(_checked_host, hosts)))
+    return _Request(Path(given.folder), checked, given.renew)
 
 
 def _checked_host(text: str) -> str:
@@ -150,7 +165,8 @@ def _check_files(request: _Request) -> None:
         )
 
 
-def _make(work: Path, request: _Request) -> None:
+def _make(work: Path, request: _Request) -> tuple[datetime, datetime]:
+    """Create the files, and return when the new certificates and the authority expire."""
     from ticketing_server.authority import issue, load_authority, new_authority
 
     if request.renew:
@@ -171,6 +187,7 @@ def _make(work: Path, request: _Request) -> None:
         _set_access(work / name, request.folder / name)
     for name in names:
         (work / name).replace(request.folder / name)
+    return server.certificate.not_valid_after_utc, authority.certificate.not_valid_after_utc
 
 
 def _set_access(new: Path, old: Path) -> None:
@@ -197,7 +214,7 @@ def _set_access(new: Path, old: Path) -> None:
         ) from None
 
 
-def _advice(request: _Request) -> str:
+def _advice(request: _Request, end: datetime) -> str:
     names = [host for host in request.hosts if not host.startswith("*")]
     shown = [f"[{host}]" if ":" in host else host for host in names] or ["HOST"]
     url = f"ticketings://{','.join(f'{host}:{_CLIENT_PORT}' for host in shown)}"
@@ -209,7 +226,7 @@ def _advice(request: _Request) -> str:
     )
     return f"""\
 Certificates for {", ".join(request.hosts)} are in {request.folder}.
-They expire in {CERTIFICATE_DAYS} days; --renew makes new ones.
+They are valid until {end.date()}; --renew makes new ones.
 
   ca.pem                  copy it to every server and every client
   server.pem, server.key  copy them to every server

@@ -28,7 +28,7 @@ from ticketing_server.web.metrics import ServerState
 from ticketing_server.web.site import Site
 
 if TYPE_CHECKING:
-    from ticketing_server.admin.service.listening import AdminServer
+    from ticketing_server.admin.service.listening import AdminServer, AdminTls
     from ticketing_server.driver.node_driver import ClusterDriver
 
 _Keys = TypeVar("_Keys", str, tuple[Secret, ...])
@@ -68,13 +68,21 @@ class Reloader:
                 read, use = access_files.guarded(opens, read, use)
                 named[name] = SecretFile(path, read, in_use, use, partial(failed, name))
 
-        def certificates(name: str, changed: Callable[[], bool], load: Callable[[], None]) -> None:
+        def certificates(
+            name: str, files: TlsReloader | AdminTls | Keyring, load: Callable[[], None]
+        ) -> None:
+            def warn() -> None:
+                if files.warning:
+                    self.log.always("warning", "settings", text=files.warning)
+
             def reload() -> None:
                 load()
+                warn()
                 self._note_expiry()
                 self.log.always("info", "reloaded", {"what": _WHAT[name]})
 
-            named[name] = CertificateFiles(changed, reload, partial(failed, name))
+            warn()
+            named[name] = CertificateFiles(files.changed, reload, partial(failed, name))
 
         secret_file(
             "admin-secret-file", ADMINISTRATION, settings.admin_secret_file, read_admin_secret_file,
@@ -85,16 +93,16 @@ class Reloader:
             settings.http_token, self._use_token,
         )  # fmt: skip
         if (tls := self.tls) is not None:
-            certificates("tls", tls.changed, lambda: self.server.replace_tls(tls.reload()))
+            certificates("tls", tls, lambda: self.server.replace_tls(tls.reload()))
         if (admin := self.admin) is not None and admin.tls is not None:
-            certificates("admin-tls", admin.tls.changed, admin.tls.reload)
+            certificates("admin-tls", admin.tls, admin.tls.reload)
         if (keyring := self.keyring) is not None and (cluster := settings.cluster) is not None:
             secret_file(
                 "cluster-secret-file", PEER_PORT, cluster.secret_file, read_secret_file,
                 cluster.secrets, partial(self._use_cluster_secrets, keyring),
             )  # fmt: skip
             if cluster.tls is not None:
-                certificates("peer-tls", keyring.changed, partial(self._reload_peer_tls, keyring))
+                certificates("peer-tls", keyring, partial(self._reload_peer_tls, keyring))
         self._note_expiry()
         self.state.reload_failing = lambda: (
             access_files.failing() | {name: files.is_failing for name, files in named.items()}

@@ -39,6 +39,24 @@ def test_options_go_before_the_environment(tmp_path: Path) -> None:
     assert target(Namespace(), {"TICKETING_ADMIN_SECRET_FILE": str(path)}).secret == SECRET
 
 
+@pytest.mark.parametrize("name", ["\ufeffTICKETING_ADMIN_{}", "export TICKETING_ADMIN_{}"])
+def test_a_name_is_recognised_as_an_env_file_leaves_it(name: str) -> None:
+    made = target(Namespace(), {name.format("ADDRESS"): "[::1]:7", name.format("SECRET"): SECRET})
+    assert (made.address, made.secret) == (Address("::1", 7), SECRET)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "cause"),
+    [
+        ("ADDRESS", '"127.0.0.1:7"', "without the quotes"),
+        ("SECRET_FILE", "'absent'", "without the quotes"),
+        ("SECRET_FILE", "~/absent", "nothing expanded ~"),
+    ],
+)
+def test_what_an_env_file_passed_on_is_named(name: str, text: str, cause: str) -> None:
+    assert cause in refusal({f"TICKETING_ADMIN_{name}": text})
+
+
 def test_a_secret_is_never_shown() -> None:
     made = target(Namespace(), {"TICKETING_ADMIN_SECRET": SECRET})
     assert SECRET not in repr(made)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 _PADDING = re.compile(r"\A[\s\ufeff\u200b]+|[\s\ufeff\u200b]+\Z")
 _QUOTED = re.compile(r"""(["'])(.*)\1(?:\s+#.*)?""")
 _COMMENT = re.compile(r"\s+#(\s.*|[^/]*)\Z")
+_FOR_A_SHELL = re.compile(r"\A~[\w.-]*(?=/|\Z)|\$[A-Za-z_]\w*|\$\{[A-Za-z_]\w*\}", re.ASCII)
 _NEXT_UNIT = {"d": "h", "h": "m", "m": "s"}
 
 
@@ -25,6 +26,52 @@ def unwrapped(text: str) -> str:
     text = trimmed(text)
     quoted = _QUOTED.fullmatch(text)
     return trimmed(quoted[2]) if quoted else _COMMENT.sub("", text)
+
+
+def variables(env: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables, also without the mark, spaces or `export` that a name may have kept."""
+    return {trimmed(trimmed(name).removeprefix("export ")): env[name] for name in env} | dict(env)
+
+
+def about_quotes(text: str) -> str:
+    """Return the end of an error message for an invalid value, if the value is in quotes."""
+    return "; write it without the quotes" if _QUOTED.fullmatch(text) else ""
+
+
+def unexpanded(path: str) -> str:
+    """Return an error message if a path has a `~` or `$NAME` that was meant for a shell.
+
+    A name that exists is taken literally. So is the last name, which may be that of a new file,
+    unless the whole path is `~` or `$NAME`.
+    """
+    for found in _FOR_A_SHELL.finditer(path):
+        rest, slash, _ = path[found.end() :].partition("/")
+        is_whole = found[0] == path and (path == "~" or path.startswith("$"))
+        if (slash or is_whole) and not os.path.lexists(path[: found.end()] + rest):
+            real = expanded(path)
+            advice = "write the full path" if real is None else f"the real path is {real!a}"
+            return f"nothing expanded {found[0]} in {path!a}; {advice}"
+    return ""
+
+
+def expanded(path: str) -> str | None:
+    """Return a path as a shell would expand it, or None if that is unknown."""
+
+    def folder(found: re.Match[str]) -> str:
+        name = found[0].strip("${}")
+        if name == "HOME" or name.startswith("~"):
+            return os.path.expanduser("~" if name == "HOME" else name)
+        # A variable that doesn't name a directory may hold a secret.
+        return os.environ[name] if os.path.isdir(os.environ.get(name, "")) else found[0]
+
+    real = _FOR_A_SHELL.sub(folder, path)
+    return None if _FOR_A_SHELL.search(real) else real
+
+
+def unexpanded_socket(addresses: str) -> str:
+    """Like `unexpanded`, for the Unix sockets in a list of addresses."""
+    paths = re.findall(r"(?:\A|,)\s*unix:([^,]*)", addresses)
+    return next(filter(None, map(unexpanded, paths)), "")
 
 
 def stray_directory(text: str) -> str:
@@ -79,6 +126,7 @@ def repaired(text: str, parse: Callable[[str], object], example: str) -> str | N
 
 
 def _guesses(text: str, example: str) -> Iterator[str]:
+    yield (text := unwrapped(text))
     # A lone `M` may mean months.
     if not re.fullmatch(r"[\d.,\s]+M", text):
         text = text.lower()

@@ -151,7 +151,8 @@ def check_data_dir(given: Given, settings: Settings) -> None:
             f" exists (got {shown(str(path))}, {problem})"
         )
         if problem == _NO_PARENT and not os.path.lexists(path.parent):
-            raise given.refusal(text, {}, f"mkdir -p {shlex.quote(str(path.parent))} && ")
+            parent = shlex.quote(str(path.absolute().parent))
+            raise given.refusal(text, {}, f"mkdir -p {parent} && ")
         raise SettingsError(text)
 
 

@@ -3,6 +3,7 @@ server starts."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from difflib import get_close_matches
 from importlib.util import find_spec
@@ -10,7 +11,7 @@ from pathlib import Path
 
 from ticketing_server.settings import access, hints
 from ticketing_server.settings.addresses import Address
-from ticketing_server.settings.as_written import trimmed, unwrapped
+from ticketing_server.settings.as_written import expanded, trimmed, unexpanded, unwrapped
 from ticketing_server.settings.cluster import (
     CLUSTER_SECRET_ENV,
     check_cluster,
@@ -60,6 +61,7 @@ def load(given: Given) -> Settings:
     Raise SettingsError if a setting is invalid.
     """
     values = {name: value_of(given, name) for name in BY_NAME}
+    _check_paths(given, values)
     limits = {s.limit: values[s.name] for s in SETTINGS if s.limit}
     settings = Settings(
         listen=values["listen"],
@@ -106,6 +108,20 @@ def load(given: Given) -> Settings:
         )
     settings = replace(settings, warnings=tuple(_warnings(given, settings)))
     return with_max_memory(given, settings, values["max-memory"])
+
+
+def _check_paths(given: Given, values: Mapping[str, object]) -> None:
+    """Raise an error if a path has a `~` or a variable that nothing expanded."""
+    problems = {
+        name: unexpanded(given.text(name))
+        for name, value in values.items()
+        if isinstance(value, Path) and (values["admin-listen"] or not name.startswith("admin-tls-"))
+    }
+    real = {name: expanded(given.text(name)) for name in problems if problems[name]}
+    if real:
+        first = next(iter(real))
+        text = f"{given.called(first)}: {problems[first]}"
+        raise given.refusal(text, real) if all(real.values()) else SettingsError(text)
 
 
 def _http_listen(

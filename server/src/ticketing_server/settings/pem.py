@@ -1,7 +1,7 @@
-"""Finds every certificate in a PEM file. `spec/certificates.toml` has the cases.
+"""Finds the certificates or the key in a PEM file. `spec/certificates.toml` has the cases.
 
-OpenSSL silently skips a block that is indented, follows a byte order mark or has a damaged first
-line. Such a file is therefore tidied before OpenSSL reads it, or refused.
+OpenSSL silently skips a block that is indented, is UTF-16, follows a byte order mark or has a
+damaged first line. Such a file is therefore tidied before OpenSSL reads it, or refused.
 """
 
 from __future__ import annotations
@@ -19,6 +19,9 @@ from functools import lru_cache
 from pathlib import Path
 
 _MARKER = re.compile(rb"-----(BEGIN|END) ([A-Z0-9 .#]+)-----")
+_KEY = re.compile(
+    rb"(?:\A|[\r\n]|-----)[ \t]*-----BEGIN ([A-Z0-9 ]*PRIVATE KEY)-----([\w+/=\s]*)-----END \1-----"
+)
 _TRUSTED = b"TRUSTED CERTIFICATE"
 _CERTIFICATES = (b"CERTIFICATE", b"X509 CERTIFICATE", _TRUSTED)
 _BUNDLES = (b"PKCS7", b"CMS")
@@ -26,7 +29,7 @@ _DESCRIPTORS = Path("/proc/self/fd")
 
 
 class PemError(Exception):
-    """Raised if a file has a certificate that can't be read. The message omits the file's name."""
+    """Raised if a certificate or key can't be read. The message omits the file's name."""
 
 
 def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
@@ -43,17 +46,31 @@ def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
             if is_chain and label == _TRUSTED and blocks:
                 # OpenSSL reads this label only at the start of a chain.
                 label, lines = b"CERTIFICATE", base64.encodebytes(certificate).split()
-            begin, end = b"-----BEGIN %s-----" % label, b"-----END %s-----" % label
-            blocks.append(b"\n".join([b"", begin, *lines, end, b""]))
+            blocks.append(_block(label, lines))
     return blocks
 
 
+def key(content: bytes) -> bytes:
+    """Return a block with a file's first private key, in the form that OpenSSL and gRPC read."""
+    content = _plain(content)
+    found = _KEY.search(content)
+    if found and not found[1].startswith(b"ENCRYPTED"):
+        return _block(found[1], found[2].split())
+    if b"ENCRYPTED" in content:
+        raise PemError("is encrypted; use a copy without a password")
+    raise PemError("is damaged" if b"PRIVATE KEY-----" in content else "contains no private key")
+
+
+def _block(label: bytes, lines: list[bytes]) -> bytes:
+    return b"\n".join(
+        [b"", b"-----BEGIN %s-----" % label, *lines, b"-----END %s-----" % label, b""]
+    )
+
+
 @contextmanager
-def tidied(path: Path, *, is_chain: bool) -> Iterator[Path]:
-    """Yield the path of a file in which OpenSSL finds all the certificates of this one."""
-    content = path.read_bytes().removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
-    blocks = tidy(content, is_chain=is_chain)
-    padded = b"\n%s\n" % content
+def tidied(path: Path, content: bytes, blocks: list[bytes]) -> Iterator[Path]:
+    """Yield the path of a file in which OpenSSL finds `blocks`, which come from `content`."""
+    padded = b"\n%s\n" % content.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
     if path.is_file() and all(block in padded for block in blocks):
         yield path
         return
@@ -63,8 +80,9 @@ def tidied(path: Path, *, is_chain: bool) -> Iterator[Path]:
             copy.write_bytes(b"".join(blocks))
         except OSError as error:
             raise PemError(
-                "must be a regular file whose BEGIN and END lines stand alone, without indentation"
-                f" or byte order marks, because a tidy copy can't be written: {error.strerror}"
+                "must be a regular UTF-8 file whose BEGIN and END lines stand alone, without"
+                " indentation or byte order marks, because a tidy copy can't be written:"
+                f" {error.strerror}"
             ) from None
         yield copy
 
@@ -78,17 +96,29 @@ def _scratch_file(stack: ExitStack) -> Path:
     return Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ticketing-")), "tidy.pem")
 
 
-def certificates(path: Path) -> list[bytes]:
+def certificates(content: bytes) -> list[bytes]:
     """Return a file's certificates in DER format."""
-    blocks = _blocks(path.read_bytes())
-    return [_certificate(*block) for block in blocks if block[1] in _CERTIFICATES]
+    return [_certificate(*block) for block in _blocks(content) if block[1] in _CERTIFICATES]
+
+
+def has_revocation_list(content: bytes) -> bool:
+    """Return whether a file contains a certificate revocation list."""
+    return any(label == b"X509 CRL" for _, label, _ in _blocks(content))
+
+
+def _plain(content: bytes) -> bytes:
+    """Return a file's text without byte order marks, and with any UTF-16 in it as ASCII.
+
+    The blocks are ASCII, to which UTF-16 only adds zeros. A bundle may mix the encodings.
+    """
+    return content.translate(None, b"\0\xfe\xff").replace(codecs.BOM_UTF8, b"")
 
 
 def _blocks(content: bytes) -> Iterator[tuple[int, bytes, list[bytes]]]:
     """Yield the number of each block's first line, its label, and the words in it."""
     start, label = 0, b""
     words: list[bytes] = []
-    for number, line in enumerate(content.replace(codecs.BOM_UTF8, b"").splitlines(), 1):
+    for number, line in enumerate(_plain(content).splitlines(), 1):
         while marker := _MARKER.search(line):
             before, line = line[: marker.start()].strip(), line[marker.end() :]
             if label:

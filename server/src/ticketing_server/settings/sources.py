@@ -11,7 +11,15 @@ from pathlib import Path
 from typing import Any
 
 from ticketing_server.settings import hints
-from ticketing_server.settings.as_written import repaired, stray_directory, trimmed, unwrapped
+from ticketing_server.settings.as_written import (
+    about_quotes,
+    repaired,
+    stray_directory,
+    trimmed,
+    unexpanded_socket,
+    unwrapped,
+    variables,
+)
 from ticketing_server.settings.secrets import Secret, check_secret
 from ticketing_server.settings.table import BY_NAME, SETTINGS, TlsFiles
 from ticketing_server.settings.values import DURATION_EXAMPLES
@@ -81,8 +89,7 @@ def gather(flags: Mapping[str, Sequence[str]], env: Mapping[str, str]) -> Given:
     Flags take precedence. White space around a setting is dropped, and empty variables are ignored.
     Raise SettingsError if a single-value flag is repeated, or if a value could mean two things.
     """
-    # An env file may leave its byte order mark, spaces or `export` in a variable's name.
-    env = {trimmed(trimmed(name).removeprefix("export ")): env[name] for name in env} | dict(env)
+    env = variables(env)
     written: dict[str, tuple[str, str]] = {}
     for setting in SETTINGS:
         texts = flags.get(setting.name, ())
@@ -134,6 +141,9 @@ def value_of(given: Given, name: str) -> Any:
         return setting.parse(text)
     except ValueError:
         problem = f"{given.called(name)} must be {setting.takes} (got {shown(text)})"
+    if cause := unexpanded_socket(text):
+        raise SettingsError(f"{given.called(name)}: {cause}")
+    problem += about_quotes(text)
     if (meant := repaired(text, setting.parse, setting.example)) is not None:
         raise given.refusal(problem, {name: meant})
     # A command with another value would be pasted, and could weaken the setting.

@@ -6,7 +6,6 @@ a reload fails, the old context stays in use.
 
 from __future__ import annotations
 
-import codecs
 import ssl
 import warnings
 from collections.abc import Iterator
@@ -16,7 +15,7 @@ from pathlib import Path
 from ticketing_server.settings import pem
 from ticketing_server.settings.table import TlsFiles
 
-_UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_MISMATCHES = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
 
 
 class TlsError(Exception):
@@ -33,7 +32,7 @@ class TlsReloader:
         """Load the TLS files, raising TlsError on failure."""
         self.files = files
         self._seen = self._signature()
-        self.context, self.expires_unix_s = _load(files)
+        self.context, self.expires_unix_s, self.warning = _load(files)
 
     def reload(self) -> ssl.SSLContext:
         """Reload the TLS files and return the new context.
@@ -41,7 +40,7 @@ class TlsReloader:
         If TlsError is raised, the old context stays in use.
         """
         self._seen = self._signature()
-        self.context, self.expires_unix_s = _load(self.files)
+        self.context, self.expires_unix_s, self.warning = _load(self.files)
         return self.context
 
     def changed(self) -> bool:
@@ -60,7 +59,8 @@ def _identity(path: Path) -> tuple[int, int, int] | None:
     return found.st_mtime_ns, found.st_size, found.st_ino
 
 
-def _load(files: TlsFiles) -> tuple[ssl.SSLContext, dict[str, float]]:
+def _load(files: TlsFiles) -> tuple[ssl.SSLContext, dict[str, float], str]:
+    """Return a context, the expiry times, and a warning if there is one."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
@@ -69,25 +69,18 @@ def _load(files: TlsFiles) -> tuple[ssl.SSLContext, dict[str, float]]:
     # long-lived, so resumption would save little time anyway.
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
-    try:
-        _load_chain(context, files)
-    except (OSError, ValueError) as error:
-        raise TlsError(_blame(files, error)) from None
-    expires = _expiry("server", files.cert)
+    _load_chain(context, files)
+    expires, warning = _expiry("server", files.cert), ""
     if files.client_ca is not None:
-        try:
-            _load_authorities(context, files)
-        except (OSError, ValueError) as error:
-            with suppress(OSError):
-                if problem := wrong_encoding(files.ca_flag, files.client_ca):
-                    raise TlsError(problem) from None
-            raise TlsError(
-                f"{files.ca_flag} must be a file with certificates in PEM format (got"
-                f" {str(files.client_ca)!r}: {_reason(error)})"
-            ) from None
+        if pem.has_revocation_list(_load_authorities(context, files)):
+            warning = (
+                f"{files.ca_flag}: {str(files.client_ca)!r} contains a revocation list, which the"
+                " server ignores, so revoked certificates still work; to lock one out, remove its"
+                " authority from the file"
+            )
         context.verify_mode = ssl.CERT_REQUIRED
         expires |= _expiry("client_ca", files.client_ca)
-    return context, expires
+    return context, expires, warning
 
 
 def dial_context(files: TlsFiles) -> ssl.SSLContext:
@@ -97,29 +90,73 @@ def dial_context(files: TlsFiles) -> ssl.SSLContext:
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    try:
-        _load_chain(context, files)
-        _load_authorities(context, files)
-    except (OSError, ValueError) as error:
-        raise TlsError(_blame(files, error)) from None
+    _load_chain(context, files)
+    _load_authorities(context, files)
     return context
 
 
 def _load_chain(context: ssl.SSLContext, files: TlsFiles) -> None:
-    with _tidied(f"--{files.prefix}tls-cert", files.cert, is_chain=True) as path:
-        context.load_cert_chain(path, files.key, password=_no_password)
+    cert_flag, key_flag = f"--{files.prefix}tls-cert", f"--{files.prefix}tls-key"
+    cert, key = repr(str(files.cert)), repr(str(files.key))
+    chain = _read(cert_flag, files.cert)
+    if not _blocks(cert_flag, files.cert, chain):
+        raise TlsError(f"{cert_flag}: {cert} contains no certificate")
+    try:
+        with (
+            _tidied(cert_flag, files.cert, chain) as cert_path,
+            _tidied(key_flag, files.key, _read(key_flag, files.key)) as key_path,
+        ):
+            # The file may change after it was read, and OpenSSL must never prompt for a password.
+            context.load_cert_chain(cert_path, key_path, password="")
+    except OSError as error:
+        reason = error.reason if isinstance(error, ssl.SSLError) else ""
+        if reason in _MISMATCHES:
+            raise TlsError(f"{key_flag}: {key} does not belong to {cert}") from None
+        if reason is None:
+            # OpenSSL has already parsed each certificate, so the key is what it can't parse.
+            raise TlsError(f"{key_flag}: {key} is damaged, or in an unknown format") from None
+        raise TlsError(
+            f"{cert_flag} and {key_flag} must be a certificate chain and its key in PEM format (got"
+            f" {cert} and {key}: {_reason(error)})"
+        ) from None
 
 
-def _load_authorities(context: ssl.SSLContext, files: TlsFiles) -> None:
+def _load_authorities(context: ssl.SSLContext, files: TlsFiles) -> bytes:
+    """Add the authorities to a context, and return the contents of their file."""
     assert files.client_ca is not None
-    with _tidied(files.ca_flag, files.client_ca, is_chain=False) as path:
-        context.load_verify_locations(cafile=path)
+    try:
+        content = files.client_ca.read_bytes()
+        with _tidied(files.ca_flag, files.client_ca, content) as path:
+            context.load_verify_locations(cafile=path)
+    except OSError as error:
+        raise TlsError(
+            f"{files.ca_flag} must be a file with certificates in PEM format (got"
+            f" {str(files.client_ca)!r}: {_reason(error)})"
+        ) from None
+    return content
+
+
+def _read(flag: str, path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise TlsError(f"{flag}: {str(path)!r} can't be read: {error.strerror}") from None
+
+
+def _blocks(flag: str, path: Path, content: bytes) -> list[bytes]:
+    """Return a file's tidy blocks. `flag` tells a key from a chain and from authorities."""
+    try:
+        if flag.endswith("-key"):
+            return [pem.key(content)]
+        return pem.tidy(content, is_chain=flag.endswith("-cert"))
+    except pem.PemError as error:
+        raise TlsError(f"{flag}: {str(path)!r} {error}") from None
 
 
 @contextmanager
-def _tidied(flag: str, path: Path, *, is_chain: bool) -> Iterator[Path]:
+def _tidied(flag: str, path: Path, content: bytes) -> Iterator[Path]:
     try:
-        with pem.tidied(path, is_chain=is_chain) as tidy:
+        with pem.tidied(path, content, _blocks(flag, path, content)) as tidy:
             yield tidy
     except pem.PemError as error:
         raise TlsError(f"{flag}: {str(path)!r} {error}") from None
@@ -128,56 +165,15 @@ def _tidied(flag: str, path: Path, *, is_chain: bool) -> Iterator[Path]:
 def read_for_grpc(flag: str, path: Path) -> bytes:
     """Return a PEM file's contents in a form of which gRPC skips nothing.
 
-    `flag` tells a key from a chain and from authorities. Raises OSError or TlsError.
+    Raises OSError or TlsError.
     """
-    content = path.read_bytes()
-    if flag.endswith("-key"):
-        return content.replace(codecs.BOM_UTF8, b"")
-    try:
-        return b"".join(pem.tidy(content, is_chain=flag.endswith("-cert")))
-    except pem.PemError as error:
-        raise TlsError(f"{flag}: {str(path)!r} {error}") from None
+    return b"".join(_blocks(flag, path, path.read_bytes()))
 
 
-def _no_password() -> str:
-    # Without this callback, OpenSSL would prompt for a password on the terminal.
-    raise ValueError("the key is encrypted")
-
-
-def _blame(files: TlsFiles, error: Exception) -> str:
-    """Return an error message saying which file is at fault: the certificate or the key.
-
-    OpenSSL reports the same errors for both.
-    """
-    cert_flag, key_flag = f"--{files.prefix}tls-cert", f"--{files.prefix}tls-key"
-    for flag, path in ((cert_flag, files.cert), (key_flag, files.key)):
-        try:
-            if problem := wrong_encoding(flag, path):
-                return problem
-            data = path.read_bytes()
-        except OSError as unreadable:
-            return f"{flag}: {str(path)!r} can't be read: {unreadable.strerror}"
-        kind = b"CERTIFICATE-----" if flag == cert_flag else b"PRIVATE KEY-----"
-        if kind not in data:
-            return f"{flag}: {str(path)!r} contains no {kind.rstrip(b'-').decode().lower()}"
-    if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
-        return f"{key_flag}: {str(files.key)!r} does not belong to {str(files.cert)!r}"
-    return (
-        f"{cert_flag} and {key_flag} must be a certificate chain and its key in PEM format (got"
-        f" {str(files.cert)!r} and {str(files.key)!r}: {_reason(error)})"
-    )
-
-
-def wrong_encoding(flag: str, path: Path) -> str:
-    """Return an error message if a PEM file is UTF-16, as PowerShell writes it, or else nothing."""
-    is_utf_16 = path.read_bytes().startswith(_UTF_16)
-    return f"{flag}: {str(path)!r} is UTF-16; save it as UTF-8" if is_utf_16 else ""
-
-
-def _reason(error: Exception) -> str:
+def _reason(error: OSError) -> str:
     if isinstance(error, ssl.SSLError):
         return (error.reason or "not PEM").lower().replace("_", " ")
-    return getattr(error, "strerror", None) or str(error)
+    return error.strerror or str(error)
 
 
 def _expiry(use: str, path: Path) -> dict[str, float]:
@@ -185,7 +181,7 @@ def _expiry(use: str, path: Path) -> dict[str, float]:
     from cryptography import x509
 
     try:
-        blocks = pem.certificates(path)
+        blocks = pem.certificates(path.read_bytes())
     except pem.PemError as error:
         raise TlsError(f"{str(path)!r} {error}") from None
     except OSError as error:

@@ -17,7 +17,7 @@ from ticketing_server.admin.cli.target import Target
 from ticketing_server.admin.guard import bearer
 from ticketing_server.driver.log import defused
 from ticketing_server.settings.addresses import Address
-from ticketing_server.settings.tls import TlsError, read_for_grpc, wrong_encoding
+from ticketing_server.settings.tls import TlsError, read_for_grpc
 
 _SERVICE = pb.DESCRIPTOR.services_by_name["Admin"].full_name
 _Response = TypeVar("_Response")
@@ -127,6 +127,8 @@ def explain(error: grpc.RpcError, target: Target) -> AdminError:
             " server; check that --address is the server's --admin-listen",
             REFUSED,
         )
+    if code is grpc.StatusCode.UNAUTHENTICATED and target.secret:
+        text += f". The secret came from {target.secret_source}"
     kind = NotFound if code is grpc.StatusCode.NOT_FOUND else AdminError
     return kind(target.in_hints(text) or f"{target.address} answered {code.name}", REFUSED)
 
@@ -193,8 +195,6 @@ def _read(flag: str, path: Path | None) -> bytes | None:
     if path is None:
         return None
     try:
-        if problem := wrong_encoding(flag, path):
-            raise AdminError(problem, USAGE)
         data = read_for_grpc(flag, path)
     except TlsError as error:
         raise AdminError(str(error), USAGE) from None

@@ -10,7 +10,7 @@ from typing import TypeVar
 from ticketing_server.admin.cli.errors import USAGE, AdminError
 from ticketing_server.driver.log import unescape
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
-from ticketing_server.settings.as_written import repaired, stray_directory, trimmed
+from ticketing_server.settings.as_written import repaired, stray_directory, trimmed, unexpanded
 from ticketing_server.settings.values import count, parse_duration_ms, parse_path
 
 _Value = TypeVar("_Value")
@@ -49,6 +49,13 @@ def _timeout_ms(text: str) -> int:
     return milliseconds
 
 
+def _path(text: str) -> Path:
+    path = parse_path(text)
+    if problem := unexpanded(text):
+        raise ArgumentTypeError(problem)
+    return path
+
+
 def data_dir(text: str) -> Path:
     """Parse the path of a data directory, which must not exist under an untrimmed name."""
     path = PATH(text)
@@ -78,6 +85,6 @@ LIMIT = value("a whole number from 1 to 1,000,000", count(1, 1_000_000))
 SLOT = value("a slot from 0 to 4", count(0, 4))
 SLOTS = value("1, 3 or 5", _slots)
 TEXT = value("valid UTF-8", lambda text: text.encode().decode())
-PATH = value("a path", parse_path)
+PATH = value("a path", _path)
 DURATION = value("a duration with its unit (ms, s, m, h, d), or 0", parse_duration_ms)
 TIMEOUT = value("a duration with its unit (ms, s, m, h, d)", _timeout_ms)

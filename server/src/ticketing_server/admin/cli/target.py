@@ -12,7 +12,13 @@ from pathlib import Path
 from ticketing_server.admin.cli.errors import USAGE, AdminError
 from ticketing_server.settings import hints
 from ticketing_server.settings.addresses import Address, parse_address
-from ticketing_server.settings.as_written import trimmed
+from ticketing_server.settings.as_written import (
+    about_quotes,
+    trimmed,
+    unexpanded,
+    unexpanded_socket,
+    variables,
+)
 from ticketing_server.settings.load import ADMIN_ADDRESS_ENV, ADMIN_SECRET_ENV
 from ticketing_server.settings.secrets import (
     Secret,
@@ -46,6 +52,8 @@ class Target:
     timeout_s: float = DEFAULT_TIMEOUT_MS / 1_000
     flags: tuple[str, ...] = ()
     """The words of the command line that chose this server and the way to connect."""
+    secret_source: str = ""
+    """The variable or file that `secret` came from, as words for an error message."""
 
     def command(self) -> str:
         """Return the shell words that start `ticketing-admin` for the same server."""
@@ -61,13 +69,15 @@ def target(options: Namespace, env: Mapping[str, str] = os.environ) -> Target:
 
     Raise AdminError if a setting is invalid.
     """
-    given = vars(options)
+    given, env = vars(options), variables(env)
     cert, key = given.get("tls_cert"), given.get("tls_key")
     if (cert is None) != (key is None):
         raise AdminError("--tls-cert and --tls-key must be used together", USAGE)
+    address = _address(given.get("address"), env)
+    secret, secret_source = _secret(given.get("secret_file"), env)
     made = Target(
-        address=_address(given.get("address"), env),
-        secret=_secret(given.get("secret_file"), env),
+        address=address,
+        secret=secret,
         is_tls=bool(given.get("tls") or given.get("tls_ca") or cert),
         ca=given.get("tls_ca"),
         cert=cert,
@@ -75,6 +85,7 @@ def target(options: Namespace, env: Mapping[str, str] = os.environ) -> Target:
         name=trimmed(given.get("tls_name", "")),
         timeout_s=given.get("timeout", DEFAULT_TIMEOUT_MS) / 1_000,
         flags=_flags(given),
+        secret_source=secret_source,
     )
     if made.secret and not made.is_tls and not made.address.is_loopback:
         raise AdminError(
@@ -99,36 +110,46 @@ def _address(text: str | None, env: Mapping[str, str]) -> Address:
     try:
         return parse_address(text)
     except ValueError as error:
+        if problem := unexpanded_socket(text):
+            raise AdminError(f"{called}: {problem}", USAGE) from None
+        cause = about_quotes(text) or f": {error}"
         raise AdminError(
-            f"{called} must be host:port, [v6]:port or unix:/path (got {text!a}: {error})", USAGE
+            f"{called} must be host:port, [v6]:port or unix:/path (got {text!a}{cause})", USAGE
         ) from None
 
 
-def _secret(path: Path | None, env: Mapping[str, str]) -> str:
-    """Return the first secret in the given file.
+def _secret(path: Path | None, env: Mapping[str, str]) -> tuple[str, str]:
+    """Return the first secret in the given file, and where it came from.
 
     Without a file, fall back to the secret from the environment, or "" if none is set.
     """
     called = "--secret-file" if path is not None else SECRET_FILE_ENV
-    text = env.get(ADMIN_SECRET_ENV, "")
+    text, name = env.get(ADMIN_SECRET_ENV, ""), trimmed(env.get(SECRET_FILE_ENV, ""))
     if path is None and text:
         called = ADMIN_SECRET_ENV
-    elif path is None and (name := trimmed(env.get(SECRET_FILE_ENV, ""))):
+    elif path is None and name:
+        if problem := unexpanded(name):
+            raise AdminError(f"{called}: {problem}", USAGE)
         path = Path(name)
     try:
         if path is not None:
-            return _shown(read_admin_secret_file(path))
+            return _shown(read_admin_secret_file(path)), f"the file {str(path)!a} ({called})"
         if text:
-            return _shown(check_admin_secrets((check_secret("default", os.fsencode(text)),)))
+            secrets = check_admin_secrets((check_secret("default", os.fsencode(text)),))
+            if about_quotes(text):
+                called += ", whose quotes count as part of the secret"
+            elif name:
+                called += f", which overrides {SECRET_FILE_ENV}"
+            return _shown(secrets), called
     except OSError as error:
         raise AdminError(
             f"{called} must be a copy of the server's --admin-secret-file (got {str(path)!a}:"
-            f" {error.strerror})",
+            f" {error.strerror}){about_quotes(str(path))}",
             USAGE,
         ) from None
     except ValueError as error:
         raise AdminError(f"{called}: {error}", USAGE) from None
-    return ""
+    return "", ""
 
 
 def _shown(secrets: tuple[Secret, ...]) -> str:

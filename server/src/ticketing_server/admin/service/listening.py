@@ -163,6 +163,11 @@ class AdminTls:
         names = {"server": "admin", "client_ca": "admin_client_ca"}
         return {names[use]: end for use, end in self._reloader.expires_unix_s.items()}
 
+    @property
+    def warning(self) -> str:
+        """A warning about the TLS files, or nothing."""
+        return self._reloader.warning
+
     def changed(self) -> bool:
         """Return whether any TLS file has changed since the last load attempt."""
         return self._reloader.changed()

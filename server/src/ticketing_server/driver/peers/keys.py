@@ -36,6 +36,11 @@ class Keyring:
         names = {"server": "peer", "client_ca": "peer_ca"}
         return {names[use]: end for use, end in found.items()}
 
+    @property
+    def warning(self) -> str:
+        """A warning about the TLS files, or nothing."""
+        return self._tls.warning if self._tls is not None else ""
+
     def replace_secrets(self, secrets: tuple[Secret, ...]) -> None:
         """Put other secrets into `keys`."""
         self._secrets = secrets
