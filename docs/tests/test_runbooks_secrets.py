@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 CLUSTER_SECRET = "secrets.md#the-cluster-secret"
 AUTHORITY = "tls.md#replacing-the-authority"
 ACCEPTED = "tls.md#which-certificates-work"
+LOCKING_OUT = "tls.md#locking-a-client-out"
 INTERMEDIATE = """
     new="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     $new -subj /CN=Team -CA certs/ca.pem -CAkey certs/ca.key -keyout team.key -out intermediate.pem
@@ -209,6 +210,30 @@ def test_the_first_command_makes_the_certificates_of_these_machines(
     site.office.run("cp certs/ca.pem .")
     site.single()
     site.take()
+
+
+@follows(LOCKING_OUT)
+def test_one_client_is_locked_out_and_the_other_stays(site: Site, reader: Reader) -> None:
+    office, server = site.office, site.single()
+    make, admit, lock_out = reader.blocks(LOCKING_OUT)
+    reader.run(make, office)
+
+    def become(name: str) -> None:
+        office.variables["TICKETING_CLIENT_CERT_FILE"] = f"{name}.pem"
+        office.variables["TICKETING_CLIENT_KEY_FILE"] = f"{name}.key"
+
+    for name in ("alice.pem", "bob.pem"):
+        office.copy(name, server)
+    server.set(tls_client_ca="/etc/ticketing/clients.pem")
+    reader.run(admit, server)
+    become("bob")
+    site.take()
+    reloading(reader, lock_out, server, "tls")
+    office.run("ticketing acquire --no-wait k", 69)
+    eventually(lambda: "tls_failed" in server.log, "the server logs the refusal")
+    become("alice")
+    site.take()
+    reader.saw(server.run("ticketing-server --help"))
 
 
 @follows("tls.md#with-openssl")

@@ -137,12 +137,21 @@ fn run() -> Result<(), Failure> {
         ];
         log.always(Level::Info, "memory_limits", "", fields.map(|(name, value)| (name, Value::plain(value))).into());
     }
-    let result = Server::start(&settings, log).and_then(|mut server| match action {
-        Action::Check => print("ticketingd would start"),
-        _ => serve(&mut server, &settings),
+    let result = Server::start(&settings, log).and_then(|mut server| {
+        log_tls_warnings(&mut server, &settings);
+        match action {
+            Action::Check => print("ticketingd would start"),
+            _ => serve(&mut server, &settings),
+        }
     });
     flush();
     result
+}
+
+fn log_tls_warnings(server: &mut Server, settings: &Settings) {
+    for warning in settings.tls_warnings.try_iter() {
+        server.log().always(Level::Warning, "settings", &warning, Vec::new());
+    }
 }
 
 fn help() -> String {
@@ -207,6 +216,7 @@ fn serve(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
             server.reload();
         }
         server.turn()?;
+        log_tls_warnings(server, settings);
     }
     system::notify("STOPPING=1");
     server.log().always(Level::Info, "draining", "", Vec::new());

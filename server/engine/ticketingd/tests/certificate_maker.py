@@ -4,13 +4,16 @@
 | --- | --- |
 | `by=NAME`, `self` | who signs the certificate |
 | `name=TEXT`, `host=NAME` | the common name, and a DNS name |
+| `printable` | the common name is a PrintableString instead of a UTF8String |
+| `salt=max`, `salt=digest` | the signature is RSA-PSS, with a salt of this length |
 | `key=KIND`, `hash=NAME` | the certificate's key, and the hash in its signature |
 | `expired`, `future`, `forever` | the validity |
 | `ca=yes`, `ca=no`, `ca=none`, `path=N` | the basic constraints |
 | `usage=BIT`, `usage=none`, `purpose=NAME` | the key usage, and the extended key usage |
 | `permits=NAME`, `excludes=NAME` | name constraints |
 | `no-ids`, `other-id`, `issuer-serial` | no key identifiers, an unusual one, the issuer's serial |
-| `policies`, `critical`, `netscape-server` | more extensions |
+| `policies`, `policy-constraints`, `inhibit-any-policy` | critical extensions for policies |
+| `critical`, `netscape-server` | more extensions |
 | `v1` | X.509 version 1, without extensions |
 """
 
@@ -25,8 +28,9 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs7
+from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 AUTHORITY = "ca=yes usage=key_cert_sign"
@@ -57,6 +61,7 @@ USAGES = (
     *("digital_signature", "content_commitment", "key_encipherment", "data_encipherment"),
     *("key_agreement", "key_cert_sign", "crl_sign", "encipher_only", "decipher_only"),
 )
+SALTS: dict[str, Any] = {"max": padding.PSS.MAX_LENGTH, "digest": padding.PSS.DIGEST_LENGTH}
 SEQUENCE = 0x30
 TRUST_SETTINGS = {
     "trusted": "",
@@ -99,7 +104,8 @@ class Certificate:
     def __init__(self, name: str, words: str, others: Mapping[str, Certificate]) -> None:
         self._words = dict(word.partition("=")[::2] for word in f"name={name} {words}".split())
         self._others = others
-        self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, self._words["name"])])
+        kind = _ASN1Type.PrintableString if "printable" in self._words else _ASN1Type.UTF8String
+        self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, self._words["name"], kind)])
         self.serial = x509.random_serial_number()
 
     @cached_property
@@ -133,7 +139,9 @@ class Certificate:
         digest = getattr(hashes, words.get("hash", "sha256").upper())()
         is_sha_1 = digest.name == "sha1"
         is_edwards = isinstance(signer, ed25519.Ed25519PrivateKey)
-        made = builder.sign(signer, None if is_edwards else hashes.SHA256() if is_sha_1 else digest)
+        pss = padding.PSS(padding.MGF1(digest), SALTS[words["salt"]]) if "salt" in words else None
+        usable = None if is_edwards else hashes.SHA256() if is_sha_1 else digest
+        made = builder.sign(signer, usable, rsa_padding=pss)
         if "v1" not in words and not is_sha_1:
             return made.public_bytes(Encoding.DER)
         # The library makes neither of these.
@@ -168,6 +176,10 @@ class Certificate:
         unknown = x509.ObjectIdentifier("1.2.3.4")
         if "policies" in words:
             yield x509.CertificatePolicies([x509.PolicyInformation(unknown, None)]), True
+        if "policy-constraints" in words:
+            yield x509.PolicyConstraints(0, None), True
+        if "inhibit-any-policy" in words:
+            yield x509.InhibitAnyPolicy(0), True
         if "critical" in words:
             yield x509.UnrecognizedExtension(unknown, b"\x05\x00"), True
         if "netscape-server" in words:
@@ -177,6 +189,12 @@ class Certificate:
     def __format__(self, form: str) -> str:
         if form.endswith("key"):
             return self._key_file(form)
+        if form == "crl":
+            now = datetime.now(UTC)
+            revoked = x509.RevokedCertificateBuilder(self._others["client"].serial, now).build()
+            builder = x509.CertificateRevocationListBuilder(self.name, now, now + timedelta(10))
+            made = builder.add_revoked_certificate(revoked).sign(self.key, hashes.SHA256())
+            return made.public_bytes(Encoding.PEM).decode()
         if form in TRUST_SETTINGS:
             return pem(self.der + bytes.fromhex(TRUST_SETTINGS[form]), "TRUSTED CERTIFICATE")
         if form == "with-ca":
@@ -184,7 +202,8 @@ class Certificate:
         if form == "pkcs7":
             certificates = [x509.load_der_x509_certificate(self.der)]
             return pkcs7.serialize_certificates(certificates, Encoding.PEM).decode()
-        text = pem(self.der)
+        form, is_key, layout = form.partition("key+")
+        text, form = (self._key_file("key"), layout) if is_key else (pem(self.der), form)
         lines = text.splitlines(keepends=True)
         return {
             "": text,
@@ -199,6 +218,9 @@ class Certificate:
             "line-missing": "".join(lines[:3] + lines[4:]),
             "starred": f"{text[:100]}*{text[101:]}",
             "old-label": pem(self.der, "X509 CERTIFICATE"),
+            # Bytes above 127 become surrogates, which the test turns back into bytes.
+            "utf-16": text.encode("utf-16").decode("ascii", "surrogateescape"),
+            "utf-16-be": text.encode("utf-16-be").decode(),
         }[form]
 
     def _key_file(self, form: str) -> str:

@@ -59,7 +59,8 @@ def files(case: Case, tmp_path_factory: pytest.TempPathFactory) -> TlsFiles:
     # The case's name must not be in the path, where it could pass for the reason in a message.
     folder, made = tmp_path_factory.mktemp("files"), certificates_of(case)
     for name, default in FILES.items():
-        (folder / name).write_bytes(case.get(name, default).format_map(made).encode())
+        text = case.get(name, default).format_map(made)
+        (folder / name).write_bytes(text.encode(errors="surrogateescape"))
     return TlsFiles(folder / "cert_file", folder / "key_file", folder / "ca_file")
 
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier, UtcTime};
 use der::pem::LineEnding;
@@ -19,7 +19,7 @@ use crate::settings::tls::certificate::{
 };
 use crate::settings::tls::pem;
 
-pub const CERTIFICATE_DAYS: u32 = 730;
+const CERTIFICATE_DAYS: u32 = 730;
 const AUTHORITY_DAYS: u32 = 3_650;
 const DAY: Duration = Duration::from_secs(86_400);
 const SERVER_AUTH: &str = "1.3.6.1.5.5.7.3.1";
@@ -52,25 +52,28 @@ impl Host {
 pub struct Credential {
     pub certificate: String,
     pub key: String,
+    pub end: SystemTime,
 }
 
 pub struct Authority {
     name: Der,
     key: EcdsaKeyPair,
     key_id: Option<Vec<u8>>,
+    pub end: SystemTime,
 }
 
 impl Authority {
     /// Create an authority, and return it with its self-signed certificate.
     pub fn new(name: &str) -> (Self, Credential) {
         let (key, key_text) = new_key();
-        let authority = Authority { name: common_name(name), key_id: Some(key_id(&key)), key };
+        let end = SystemTime::now() + DAY * AUTHORITY_DAYS;
+        let authority = Authority { name: common_name(name), key_id: Some(key_id(&key)), key, end };
         let extensions = vec![
             extension(BASIC_CONSTRAINTS, true, sequence(&[encoded(true), encoded(0u8)])),
             extension(KEY_USAGE, true, element(Tag::BitString, &CERTIFICATE_AND_CRL_SIGNING)),
         ];
-        let certificate = authority.sign(name, &authority.key, AUTHORITY_DAYS, extensions);
-        (authority, Credential { certificate, key: key_text })
+        let certificate = authority.sign(name, &authority.key, end, extensions);
+        (authority, Credential { certificate, key: key_text, end })
     }
 
     pub fn load(certificate_path: &Path, key_path: &Path) -> Result<Self, String> {
@@ -84,7 +87,8 @@ impl Authority {
             return Err(format!("{key_path:?} does not belong to {certificate_path:?}"));
         }
         let key_id = own[0].extension(SUBJECT_KEY_ID).map(Vec::from);
-        Ok(Authority { name: element(Tag::Sequence, &own[0].subject), key, key_id })
+        let end = UNIX_EPOCH + Duration::from_secs(own[0].not_after);
+        Ok(Authority { name: element(Tag::Sequence, &own[0].subject.der), key, key_id, end })
     }
 
     /// Create a key and a certificate: for a server if there are hosts, and otherwise for a client.
@@ -103,19 +107,20 @@ impl Authority {
         extensions.push(extension(PURPOSES, false, sequence(&purposes)));
         extensions
             .extend(self.key_id.iter().map(|id| extension(AUTHORITY_KEY_ID, false, sequence(&[implicit(0, id)]))));
-        Credential { certificate: self.sign(name, &key, CERTIFICATE_DAYS, extensions), key: key_text }
+        let end = SystemTime::now() + DAY * CERTIFICATE_DAYS;
+        Credential { certificate: self.sign(name, &key, end, extensions), key: key_text, end }
     }
 
-    fn sign(&self, name: &str, key: &EcdsaKeyPair, days: u32, mut extensions: Vec<Der>) -> String {
+    fn sign(&self, name: &str, key: &EcdsaKeyPair, end: SystemTime, mut extensions: Vec<Der>) -> String {
         extensions.push(extension(SUBJECT_KEY_ID, false, element(Tag::OctetString, &key_id(key))));
-        let (algorithm, now) = (sequence(&[oid(ECDSA_WITH_SHA256)]), SystemTime::now());
+        let algorithm = sequence(&[oid(ECDSA_WITH_SHA256)]);
         let signed = sequence(&[
             explicit(0, &encoded(2u8)), // X.509 version 3
             encoded(u128::from_be_bytes(system::random()) | 1),
             algorithm.clone(),
             self.name.clone(),
             // Machines whose clocks lag must accept the certificate too.
-            sequence(&[time(now - DAY), time(now + DAY * days)]),
+            sequence(&[time(SystemTime::now() - DAY), time(end)]),
             common_name(name),
             sequence(&[sequence(&[oid(EC_PUBLIC_KEY), oid(P256)]), bits(key.public_key().as_ref())]),
             explicit(3, &sequence(&extensions)),

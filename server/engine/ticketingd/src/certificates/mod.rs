@@ -5,11 +5,13 @@ mod authority;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use lexopt::{Arg, ValueExt};
 
-use self::authority::{Authority, Credential, Host, CERTIFICATE_DAYS};
+use self::authority::{Authority, Credential, Host};
 use crate::cli::Failure;
+use crate::settings::as_written::{check_expanded, trimmed};
 
 const USAGE: &str = "\
 usage: ticketingd certificates DIR --host HOST ... [--renew]
@@ -27,7 +29,7 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
     while let Some(word) = words.next()? {
         match word {
             Arg::Long("help") | Arg::Short('h') => return Ok(USAGE.into()),
-            Arg::Long("host") => names.extend(words.value()?.string()?.split(',').map(|it| it.trim().to_owned())),
+            Arg::Long("host") => names.extend(words.value()?.string()?.split(',').map(|it| trimmed(it).to_owned())),
             Arg::Long("renew") => renews = true,
             Arg::Value(word) if folder.is_none() => folder = Some(PathBuf::from(word)),
             _ => return Err(word.unexpected().into()),
@@ -38,6 +40,7 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
         return Err(Failure::Settings(text.into()));
     };
     let hosts = names.iter().map(|name| Host::parse(name)).collect::<Result<Vec<_>, _>>()?;
+    check_expanded(&folder.to_string_lossy())?;
     check_files(&folder, renews)?;
     let mut made = Vec::new();
     let authority = if renews {
@@ -47,12 +50,23 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
         made.push(("ca", own));
         authority
     };
-    made.push(("server", authority.issue("Ticketing server", &hosts)));
+    let server = authority.issue("Ticketing server", &hosts);
+    let end = server.end.min(authority.end);
+    made.push(("server", server));
     made.push(("client", authority.issue("Ticketing client", &[])));
     save(&folder, &made)?;
+    let date = &humantime::format_rfc3339_seconds(end).to_string()[.."YYYY-MM-DD".len()];
+    if end == authority.end {
+        let verb = if end < SystemTime::now() { "expired" } else { "expires" };
+        _ = writeln!(
+            io::stderr(),
+            "ticketingd: warning: the authority in ca.pem {verb} on {date}, and its certificates don't work after \
+             that day; make a new authority in another directory"
+        );
+    }
     Ok(format!(
         "Certificates for {} are in {}.
-They expire in {CERTIFICATE_DAYS} days; --renew makes new ones.
+They are valid until {date}; --renew makes new ones.
 
   ca.pem                  copy it to every client, and name it in TICKETING_CA_FILE
   server.pem, server.key  for the server (--tls-cert server.pem --tls-key server.key)

@@ -1,6 +1,7 @@
 //! Checks all settings before the server starts. An error is a sentence for the operator.
 
 pub mod access;
+pub mod as_written;
 mod lines;
 pub mod memory;
 pub mod secrets;
@@ -10,11 +11,13 @@ pub mod tls;
 pub mod values;
 
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{channel, Receiver, Sender};
 
 use self::access::Access;
+use self::as_written::{is_wrapped, trimmed};
 use self::memory::Budget;
 use self::secrets::Secret;
-use self::sources::{is_wrapped, Given, SECRET_VARIABLE};
+use self::sources::{Given, SECRET_VARIABLE};
 use self::tls::TlsFiles;
 use self::values::Address;
 use crate::log::Level;
@@ -72,6 +75,8 @@ pub struct Settings {
     pub http_listen: Vec<Address>,
     pub access: Access,
     pub tls: Option<TlsFiles>,
+    /// The warnings from each load of the TLS files.
+    pub tls_warnings: Receiver<String>,
     pub limits: Limits,
     pub memory: Budget,
     pub logs_json: bool,
@@ -83,6 +88,7 @@ impl Settings {
     pub fn load(given: &Given) -> Result<Self, String> {
         let mut limits = Limits::load(given)?;
         let memory = Budget::apply(given, &mut limits)?;
+        let (warn, tls_warnings) = channel();
         let settings = Settings {
             listen: given.addresses("listen")?,
             http_listen: http_listen(given)?,
@@ -91,7 +97,8 @@ impl Settings {
             logs_json: given.number("log-format")? == 1,
             log_level: Level::ALL[given.number("log-level")? as usize],
             access: load_access(given)?,
-            tls: tls_files(given)?,
+            tls: tls_files(given, warn)?,
+            tls_warnings,
             ready_file: ready_file(given)?,
         };
         settings.check_reachable(given)?;
@@ -128,7 +135,7 @@ impl Settings {
             found.push("--tls-cert has no effect, because --listen has no TCP address".into());
         }
         let secret = String::from_utf8_lossy(&given.secret);
-        if secret.trim() != secret || is_wrapped(&secret) {
+        if trimmed(&secret) != secret || is_wrapped(&secret) {
             let problem = "has white space, quotes or a comment around it, which count as part of the secret";
             found.push(format!("{SECRET_VARIABLE} {problem}"));
         }
@@ -184,10 +191,10 @@ fn load_secrets(given: &Given) -> Result<Vec<Secret>, String> {
     }
 }
 
-fn tls_files(given: &Given) -> Result<Option<TlsFiles>, String> {
+fn tls_files(given: &Given, warnings: Sender<String>) -> Result<Option<TlsFiles>, String> {
     let missing = match (given.path("tls-cert")?, given.path("tls-key")?, given.path("tls-client-ca")?) {
         (None, None, None) => return Ok(None),
-        (Some(cert), Some(key), client_ca) => return Ok(Some(TlsFiles { cert, key, client_ca })),
+        (Some(cert), Some(key), client_ca) => return Ok(Some(TlsFiles { cert, key, client_ca, warnings })),
         (None, None, _) => "--tls-cert, --tls-key",
         (None, _, _) => "--tls-cert",
         (_, None, _) => "--tls-key",

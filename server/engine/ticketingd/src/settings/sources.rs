@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed};
 use super::table::{Kind, Setting, REFUSED, SETTINGS};
 use super::values::Address;
 
@@ -24,20 +25,6 @@ fn variable(name: &str) -> String {
 
 fn setting(name: &str) -> &'static Setting {
     SETTINGS.iter().find(|setting| setting.name == name).expect("a setting in the table")
-}
-
-fn trimmed(text: &str) -> &str {
-    text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}' || it == '\u{200b}')
-}
-
-/// Whether a value has quotes or a comment, which a shell would drop but Docker passes on.
-pub fn is_wrapped(text: &str) -> bool {
-    let is_quoted = text.len() > 1 && ['"', '\''].iter().any(|&it| text.starts_with(it) && text.ends_with(it));
-    let starts_comment = |(at, _)| {
-        let (before, after) = (&text[..at], &text[at + 1..]);
-        before.ends_with(char::is_whitespace) && (after.starts_with(char::is_whitespace) || !after.contains('/'))
-    };
-    is_quoted || text.match_indices('#').any(starts_comment)
 }
 
 /// Return an error if `called` is the flag or variable of a setting that only the reference has.
@@ -143,7 +130,14 @@ impl Given {
 
     fn parsed<T>(&self, name: &str, parse: impl Fn(Kind, &str) -> Option<T>) -> Result<T, String> {
         let (kind, (text, _)) = (setting(name).kind, self.text(name));
-        parse(kind, text).ok_or_else(|| format!("{} must be {} (got {text:?})", self.called(name), kind.takes()))
+        if let Some(value) = parse(kind, text) {
+            return Ok(value);
+        }
+        let called = self.called(name);
+        let mut sockets = text.split(',').filter_map(|address| address.trim().strip_prefix("unix:"));
+        sockets.try_for_each(check_expanded).map_err(|why| format!("{called}: {why}"))?;
+        let advice = if is_quoted(text) { "; write it without the quotes" } else { "" };
+        Err(format!("{called} must be {} (got {text:?}){advice}", kind.takes()))
     }
 
     pub fn number(&self, name: &str) -> Result<u64, String> {
@@ -155,6 +149,7 @@ impl Given {
     }
 
     pub fn path(&self, name: &str) -> Result<Option<PathBuf>, String> {
+        check_expanded(self.text(name).0).map_err(|why| format!("{}: {why}", self.called(name)))?;
         self.has(name).then(|| self.parsed(name, |_, text| (!text.is_empty()).then(|| text.into()))).transpose()
     }
 }

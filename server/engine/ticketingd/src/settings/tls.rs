@@ -1,12 +1,13 @@
 //! Loads certificates and keys.
 
 mod algorithms;
-pub(crate) mod certificate;
-mod clients;
-pub(crate) mod pem;
+pub mod certificate;
+pub mod clients;
+pub mod pem;
 mod rules;
 
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::Sender;
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
@@ -23,6 +24,8 @@ pub struct TlsFiles {
     pub cert: PathBuf,
     pub key: PathBuf,
     pub client_ca: Option<PathBuf>,
+    /// Receives a warning for the log from whichever thread loads the files.
+    pub warnings: Sender<String>,
 }
 
 /// The contents of the files.
@@ -83,6 +86,12 @@ impl TlsFiles {
         let mut verifier = WebPkiClientVerifier::no_client_auth();
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {
             let trusted = pem::certificates(pem).map_err(|why| format!("--tls-client-ca: {path:?} {why}"))?;
+            if pem::has_revocation_list(pem) {
+                _ = self.warnings.send(format!(
+                    "--tls-client-ca: {path:?} contains a revocation list, which the server ignores, so revoked \
+                     certificates still work; to lock one out, remove its authority from the file"
+                ));
+            }
             expiries.extend(earliest_expiry("client_ca", &trusted));
             verifier = Arc::new(Clients::new(trusted, provider.signature_verification_algorithms));
         }
@@ -107,10 +116,7 @@ impl TlsFiles {
 }
 
 fn read(flag: &str, path: &Path) -> Result<Vec<u8>, String> {
-    match &std::fs::read(path).map_err(|error| format!("{flag}: {path:?} can't be read: {error}"))?[..] {
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => Err(format!("{flag}: {path:?} is UTF-16; save it as UTF-8")),
-        pem => Ok(pem.to_vec()),
-    }
+    std::fs::read(path).map_err(|error| format!("{flag}: {path:?} can't be read: {error}"))
 }
 
 fn earliest_expiry(usage: &'static str, certificates: &[Certificate]) -> Option<(&'static str, u64)> {

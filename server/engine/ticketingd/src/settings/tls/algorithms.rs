@@ -13,6 +13,8 @@ use super::certificate::{elements, oid, sequence, Certificate};
 
 pub type Algorithms = &'static [&'static dyn SignatureVerificationAlgorithm];
 
+const PSS: &str = "RSA-PSS";
+
 #[derive(PartialEq)]
 pub enum Key {
     Rsa {
@@ -81,7 +83,7 @@ fn signature_kind(certificate: &Certificate) -> (String, bool) {
     let (name, is_strong) = match id.as_str() {
         "1.2.840.113549.1.1.4" => ("RSA with MD5", false),
         "1.2.840.113549.1.1.5" => ("RSA with SHA-1", false),
-        "1.2.840.113549.1.1.10" => ("RSA-PSS with unusual parameters", true),
+        "1.2.840.113549.1.1.10" => (PSS, true),
         "1.2.840.113549.1.1.11" | "1.2.840.113549.1.1.12" | "1.2.840.113549.1.1.13" => ("RSA", true),
         "1.2.840.113549.1.1.14" => ("RSA with SHA-224", true),
         "1.2.840.10045.4.1" => ("ECDSA with SHA-1", false),
@@ -102,8 +104,14 @@ pub fn obstacle(algorithms: Algorithms, certificate: &Certificate, issuer: &Cert
     }
     let is_supported = algorithms.iter().any(|it| *it.signature_alg_id() == certificate.signature_algorithm);
     let (name, (kind, _)) = (certificate.name(), signature_kind(certificate));
-    (!is_supported).then(|| {
-        format!("the certificate {name} is signed by {kind}, which ticketingd doesn't support; use SHA-256 or SHA-384")
+    (!is_supported).then(|| match kind.as_str() {
+        PSS => format!(
+            "the certificate {name} is signed by {PSS}, which ticketingd supports only with a salt as long as the \
+             hash, and SHA-256, SHA-384 or SHA-512; sign it with openssl's -sigopt rsa_pss_saltlen:digest"
+        ),
+        _ => format!(
+            "the certificate {name} is signed by {kind}, which ticketingd doesn't support; use SHA-256 or SHA-384"
+        ),
     })
 }
 

@@ -11,8 +11,11 @@ pub const BASIC_CONSTRAINTS: &str = "2.5.29.19";
 pub const NAME_CONSTRAINTS: &str = "2.5.29.30";
 pub const CRL_POINTS: &str = "2.5.29.31";
 pub const POLICIES: &str = "2.5.29.32";
+pub const POLICY_MAPPINGS: &str = "2.5.29.33";
 pub const AUTHORITY_KEY_ID: &str = "2.5.29.35";
+pub const POLICY_CONSTRAINTS: &str = "2.5.29.36";
 pub const PURPOSES: &str = "2.5.29.37";
+pub const INHIBIT_ANY_POLICY: &str = "2.5.29.54";
 pub const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 pub const CLIENT_AUTH: &str = "1.3.6.1.5.5.7.3.2";
 const ANY_PURPOSE: &str = "2.5.29.37.0";
@@ -25,14 +28,56 @@ pub struct Extension {
     value: Vec<u8>,
 }
 
+/// The name of a subject or an issuer.
+#[derive(Debug)]
+pub struct Name {
+    /// The content of the DER element. webpki compares these bytes.
+    pub der: Vec<u8>,
+    folded: Vec<u8>,
+}
+
+impl Name {
+    fn new(name: AnyRef) -> Self {
+        let mut folded = Vec::new();
+        for (set, kind, value) in attributes(name.value()) {
+            let (tag, text) = match value.tag() {
+                Tag::PrintableString | Tag::Utf8String | Tag::Ia5String | Tag::TeletexString => {
+                    let words = value.value().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+                    (Tag::Utf8String, Vec::from_iter(words).join(&b' ').to_ascii_lowercase())
+                }
+                tag => (tag, value.value().into()),
+            };
+            for part in [&set.to_be_bytes(), kind.value(), &tag.number().value().to_be_bytes(), &text] {
+                folded.extend(part.len().to_be_bytes().iter().chain(part));
+            }
+        }
+        Name { der: name.value().into(), folded }
+    }
+
+    /// Compare like OpenSSL, which ignores the type of a string, its case and extra spaces.
+    pub fn matches(&self, other: &Name) -> bool {
+        self.der == other.der || (!self.folded.is_empty() && self.folded == other.folded)
+    }
+}
+
+/// Return the attributes of a name: the position of each one's set, its type and its value.
+fn attributes(name: &[u8]) -> impl Iterator<Item = (usize, AnyRef<'_>, AnyRef<'_>)> {
+    elements(name).into_iter().flatten().enumerate().flat_map(|(at, set)| {
+        elements(set.value()).into_iter().flatten().filter_map(move |pair| match elements(pair.value())?[..] {
+            [kind, value] => Some((at, kind, value)),
+            _ => None,
+        })
+    })
+}
+
 /// A certificate. A field of bytes holds the content of its DER element, without the tag and length.
 #[derive(Debug)]
 pub struct Certificate {
     pub der: CertificateDer<'static>,
     pub is_version_3: bool,
     serial: Vec<u8>,
-    pub issuer: Vec<u8>,
-    pub subject: Vec<u8>,
+    pub issuer: Name,
+    pub subject: Name,
     /// Unix time.
     pub not_before: u64,
     /// Unix time.
@@ -62,8 +107,8 @@ impl Certificate {
             der: der.to_vec().into(),
             is_version_3: version.is_some_and(|version| u8::from_der(version) == Ok(2)),
             serial: serial.value().into(),
-            issuer: issuer.value().into(),
-            subject: subject.value().into(),
+            issuer: Name::new(issuer),
+            subject: Name::new(subject),
             not_before: unix_time(not_before)?,
             not_after: unix_time(not_after)?,
             key_info: key_info.value().into(),
@@ -117,14 +162,9 @@ impl Certificate {
 
     /// Return the values of an attribute of the subject.
     pub fn attributes(&self, id: &str) -> Vec<String> {
-        let sets = elements(&self.subject).unwrap_or_default();
-        let pairs = sets.iter().filter_map(|set| elements(set.value())).flatten();
-        let values = pairs.filter_map(|pair| match elements(pair.value())?[..] {
-            // Without its zeros, a name in UTF-16 is readable too.
-            [kind, value] if oid(kind) == id => Some(String::from_utf8_lossy(value.value()).replace('\0', "")),
-            _ => None,
-        });
-        values.collect()
+        let found = attributes(&self.subject.der).filter(|&(_, kind, _)| oid(kind) == id);
+        // Without its zeros, a name in UTF-16 is readable too.
+        found.map(|(.., value)| String::from_utf8_lossy(value.value()).replace('\0', "")).collect()
     }
 
     pub fn common_names(&self) -> Vec<String> {
@@ -140,7 +180,7 @@ impl Certificate {
 
     /// Return whether this certificate names `issuer` as its issuer. The signature is not checked.
     pub fn names_as_issuer(&self, issuer: &Certificate) -> bool {
-        if self.issuer != issuer.subject {
+        if !self.issuer.matches(&issuer.subject) {
             return false;
         }
         let wanted = self.list(AUTHORITY_KEY_ID).unwrap_or_default();

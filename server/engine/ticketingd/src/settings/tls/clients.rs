@@ -2,6 +2,7 @@
 //! the CA file, but trusts that certificate blindly. The rest follows OpenSSL, which the reference uses.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,8 +14,14 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::algorithms::{self, Key};
-use super::certificate::{Certificate, NAME_CONSTRAINTS, POLICIES};
+use super::certificate::{
+    Certificate, INHIBIT_ANY_POLICY, NAME_CONSTRAINTS, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS,
+};
 use super::rules;
+
+/// How many of a client's certificates are searched for the cause of a refusal.
+const DEPTH_MAX: usize = 8;
+const ADD_TO_FILE: &str = "; add this CA to --tls-client-ca";
 
 /// Why a client's certificate is refused.
 #[derive(Debug)]
@@ -34,9 +41,8 @@ fn refusal(why: String) -> Error {
 
 #[derive(Debug)]
 pub struct Clients {
-    /// The certificates of the CA file. `anchors` and `issuers` have the same order.
+    /// The certificates of the CA file. `issuers` has the same order.
     trusted: Vec<Certificate>,
-    anchors: Vec<TrustAnchor<'static>>,
     /// For each certificate, the positions of those that it names as its issuer, or why their signature is no good.
     issuers: Vec<Vec<Result<usize, String>>>,
     hints: Vec<DistinguishedName>,
@@ -47,6 +53,9 @@ pub struct Clients {
 struct Attempt<'a> {
     client: &'a Certificate,
     leaf: &'a EndEntityCert<'a>,
+    /// The CAs that the client's certificates name, and their positions in the CA file.
+    anchors: &'a [TrustAnchor<'a>],
+    positions: &'a [usize],
     now: UnixTime,
 }
 
@@ -57,9 +66,8 @@ impl Clients {
             named.map(|(at, issuer)| algorithms::check_link(algorithms.all, ca, issuer).map(|()| at)).collect()
         };
         Clients {
-            anchors: trusted.iter().map(|ca| anchor(ca, ca).to_owned()).collect(),
             issuers: trusted.iter().map(issuers_of).collect(),
-            hints: trusted.iter().map(|ca| DistinguishedName::in_sequence(&ca.subject)).collect(),
+            hints: trusted.iter().map(|ca| DistinguishedName::in_sequence(&ca.subject.der)).collect(),
             trusted,
             algorithms,
         }
@@ -76,15 +84,18 @@ impl Clients {
         if !key.can_verify() {
             return Err(refusal(format!("the certificate {name} {}", key.problem())));
         }
-        if client.is_self_signed() {
+        if client.is_self_signed() && client.issuer.der == client.subject.der {
             let listed = self.trusted.iter().find(|it| it.der == client.der).ok_or_else(|| {
                 format!("the certificate {name} is self-signed or has its CA's name, and is not in --tls-client-ca")
             });
             return listed.and_then(rules::check_client).map_err(refusal);
         }
         rules::check_client(client).map_err(refusal)?;
-        let leaf = EndEntityCert::try_from(&client.der).map_err(|error| self.diagnose(error, client, sent))?;
-        let attempt = Attempt { client, leaf: &leaf, now };
+        let parsed = Vec::from_iter(sent.iter().filter_map(|it| Certificate::parse(it)));
+        let diagnose = |error| self.diagnose(error, client, &parsed);
+        let leaf = EndEntityCert::try_from(&client.der).map_err(diagnose)?;
+        let (positions, anchors) = self.anchors(client, &parsed);
+        let attempt = Attempt { client, leaf: &leaf, anchors: &anchors, positions: &positions, now };
         let first_reason = OnceCell::new();
         // After an error, webpki goes on to the next path, such as that to a renewed CA.
         let check = |path: &VerifiedPath| {
@@ -94,21 +105,39 @@ impl Clients {
             })
         };
         let usage = KeyUsage::client_auth();
-        match leaf.verify_for_usage(self.algorithms.all, &self.anchors, sent, now, usage, None, Some(&check)) {
+        match leaf.verify_for_usage(self.algorithms.all, &anchors, sent, now, usage, None, Some(&check)) {
             Ok(_) => Ok(()),
-            Err(error) => Err(first_reason.into_inner().map_or_else(|| self.diagnose(error, client, sent), refusal)),
+            Err(error) => Err(first_reason.into_inner().map_or_else(|| diagnose(error), refusal)),
         }
+    }
+
+    /// Return the position and an anchor of each CA that a client's certificates name as their issuer. An
+    /// anchor has the name in the client's encoding, which may differ from that of a renewed CA.
+    fn anchors<'a>(&'a self, client: &'a Certificate, sent: &'a [Certificate]) -> (Vec<usize>, Vec<TrustAnchor<'a>>) {
+        let mut named = BTreeSet::new();
+        for issuer in [client].into_iter().chain(sent).map(|it| &it.issuer) {
+            let positions = (0..self.trusted.len()).filter(|&at| issuer.matches(&self.trusted[at].subject));
+            named.extend(positions.map(|at| (at, &issuer.der[..])));
+        }
+        let anchor = |at: usize, name: &'a [u8]| TrustAnchor {
+            subject: name.into(),
+            subject_public_key_info: self.trusted[at].key_info[..].into(),
+            name_constraints: self.trusted[at].extension(NAME_CONSTRAINTS).map(Into::into),
+        };
+        named.into_iter().map(|(at, name)| (at, anchor(at, name))).unzip()
     }
 
     /// Check a path whose signatures webpki has verified.
     fn check_path(&self, attempt: &Attempt, path: &VerifiedPath) -> Result<(), String> {
-        let at = self.anchors.iter().position(|it| std::ptr::eq(it, path.anchor())).ok_or("the CA is unknown")?;
+        let found = attempt.anchors.iter().position(|it| std::ptr::eq(it, path.anchor()));
+        let at = attempt.positions[found.ok_or("the CA is unknown")?];
         let sent = path.intermediate_certificates().map(|it| Certificate::parse(&it.der()));
         let sent: Vec<_> = sent.collect::<Option<_>>().ok_or("an intermediate certificate is malformed")?;
         let mut chain = vec![attempt.client];
         for ca in &sent {
             // OpenSSL takes an issuer from the file if it can, whatever the client sends.
-            if self.trusted.iter().any(|it| it.key == ca.key && chain[chain.len() - 1].names_as_issuer(it)) {
+            let is_twin = |it: &&Certificate| it.key == ca.key && it.subject.der == ca.subject.der;
+            if self.trusted.iter().filter(is_twin).any(|it| chain[chain.len() - 1].names_as_issuer(it)) {
                 return Err(format!("the CA {} in --tls-client-ca can't be used", ca.name()));
             }
             check_issuer(&chain, ca, false, attempt.now)?;
@@ -116,7 +145,9 @@ impl Clients {
         }
         let ders = Vec::from_iter(sent.iter().map(|it| it.der.clone()));
         let check_names = |ca: &Certificate| {
-            let (anchors, usage) = ([anchor(&self.trusted[at], ca)], KeyUsage::client_auth());
+            let name_constraints = ca.extension(NAME_CONSTRAINTS).map(Into::into);
+            let (anchors, usage) =
+                ([TrustAnchor { name_constraints, ..path.anchor().clone() }], KeyUsage::client_auth());
             match attempt.leaf.verify_for_usage(self.algorithms.all, &anchors, &ders, attempt.now, usage, None, None) {
                 Ok(_) => Ok(()),
                 Err(_) => Err(format!("the name constraints of the CA {} are not met", ca.name())),
@@ -156,11 +187,16 @@ impl Clients {
     }
 
     /// Return the cause of an error of webpki, which often reports only its consequence.
-    fn diagnose(&self, error: webpki::Error, client: &Certificate, sent: &[CertificateDer]) -> Error {
+    fn diagnose(&self, error: webpki::Error, client: &Certificate, sent: &[Certificate]) -> Error {
         use webpki::Error::*;
         let name = client.name();
         refusal(match error {
-            UnknownIssuer => return CertificateError::UnknownIssuer.into(),
+            UnknownIssuer => {
+                match [client].into_iter().chain(sent).take(DEPTH_MAX).find_map(|it| other_encoding(it, sent)) {
+                    Some(why) => why,
+                    None => return CertificateError::UnknownIssuer.into(),
+                }
+            }
             CertExpired { time, not_after } => return CertificateError::ExpiredContext { time, not_after }.into(),
             CertNotValidYet { time, not_before } => {
                 return CertificateError::NotValidYetContext { time, not_before }.into()
@@ -179,20 +215,25 @@ impl Clients {
     }
 
     /// Return the first thing that webpki or ring doesn't support between a client and the CA file.
-    fn unsupported(&self, client: &Certificate, sent: &[CertificateDer]) -> Option<String> {
-        const DEPTH_MAX: usize = 8;
-        let sent = Vec::from_iter(sent.iter().filter_map(|it| Certificate::parse(it)));
+    fn unsupported(&self, client: &Certificate, sent: &[Certificate]) -> Option<String> {
         let mut certificate = client;
-        for _ in 0..DEPTH_MAX {
+        for depth in 0..DEPTH_MAX {
             let is_known = |id: &str| rules::KNOWN_TO_WEBPKI.contains(&id);
             let feature = match certificate.extensions.iter().find(|it| it.is_critical && !is_known(&it.id)) {
-                Some(extension) if extension.id == POLICIES => Some("critical certificate policies".into()),
-                Some(extension) => Some(format!("the critical extension {}", extension.id)),
+                Some(extension) => Some(match extension.id.as_str() {
+                    POLICIES => "critical certificate policies".into(),
+                    POLICY_MAPPINGS => "critical policyMappings".into(),
+                    POLICY_CONSTRAINTS => "critical policyConstraints".into(),
+                    INHIBIT_ANY_POLICY => "a critical inhibitAnyPolicy".into(),
+                    id => format!("the critical extension {id}"),
+                }),
                 None => (!certificate.is_version_3).then(|| "X.509 version 1 (no extensions)".into()),
             };
             if let Some(feature) = feature {
-                let name = certificate.name();
-                return Some(format!("the certificate {name} has {feature}, which ticketingd doesn't support"));
+                let works_in_file =
+                    depth > 0 && rules::check_authority(certificate, false, 0, certificate.not_after).is_ok();
+                let (name, advice) = (certificate.name(), if works_in_file { ADD_TO_FILE } else { "" });
+                return Some(format!("the certificate {name} has {feature}, which ticketingd doesn't support{advice}"));
             }
             if let Some(issuer) = self.trusted.iter().find(|it| certificate.names_as_issuer(it)) {
                 return algorithms::obstacle(self.algorithms.all, certificate, issuer);
@@ -211,13 +252,17 @@ fn is_root(ca: &Certificate) -> bool {
     ca.is_self_signed() || ca.is_trusted == Some(true)
 }
 
-/// Return an anchor with the name and key of one CA, and the name constraints of another.
-fn anchor<'a>(ca: &'a Certificate, constrained_by: &'a Certificate) -> TrustAnchor<'a> {
-    TrustAnchor {
-        subject: ca.subject[..].into(),
-        subject_public_key_info: ca.key_info[..].into(),
-        name_constraints: constrained_by.extension(NAME_CONSTRAINTS).map(Into::into),
-    }
+/// Return why webpki misses a certificate's issuer among those that the client sent, if that is so.
+fn other_encoding(certificate: &Certificate, sent: &[Certificate]) -> Option<String> {
+    let issuer = sent.iter().find(|it| it.subject.matches(&certificate.issuer))?;
+    (issuer.subject.der != certificate.issuer.der && !issuer.is_self_signed()).then(|| {
+        format!(
+            "the certificate {} encodes the name of the CA {} in another way than the CA itself, which ticketingd \
+             doesn't support{ADD_TO_FILE}",
+            certificate.name(),
+            issuer.name()
+        )
+    })
 }
 
 /// Check a CA as the next link of a chain, which starts with the client.
@@ -226,7 +271,7 @@ fn check_issuer(chain: &[&Certificate], ca: &Certificate, is_root: bool, now: Un
     if !last.names_as_issuer(ca) {
         return Err(format!("the authority key identifier of {} doesn't match the CA {}", last.name(), ca.name()));
     }
-    let below = chain[1..].iter().filter(|it| it.subject != it.issuer).count();
+    let below = chain[1..].iter().filter(|it| !it.subject.matches(&it.issuer)).count();
     rules::check_authority(ca, is_root, below, now.as_secs())?;
     rules::check_subject(chain[0], ca)
 }
@@ -289,29 +334,9 @@ mod tests {
     use super::super::{explain, pem};
     use super::*;
 
-    /// A CA that is valid for ten days, and its client, which is valid from 2000 to 9999.
-    const CERTIFICATES: &str = "
------BEGIN CERTIFICATE-----
-MIH+MIGxoAMCAQICFBJLc8A6btK5RnXvS8xAtsbSLTerMAUGAytlcDANMQswCQYD
-VQQDDAJjYTAeFw0yNjEyMjYwNTEyMTlaFw0yNzAxMDUwNTEyMTlaMA0xCzAJBgNV
-BAMMAmNhMCowBQYDK2VwAyEAFj8S4iQ0iNpvVykVT/jQwo40b6HWscVcZNNBfSJc
-JdujIzAhMA8GA1UdEwEB/wQFMAMBAf8wDgYDVR0PAQH/BAQDAgIEMAUGAytlcANB
-AFxQsGezRJHkQUO5/E459vhhtXoMQtLnSDEErQzkc3ecvGH2+XJnklEpkK5F/M37
-OZy8dc9VwWR6kJxc4FTPiAc=
------END CERTIFICATE-----
------BEGIN CERTIFICATE-----
-MIIBATCBtKADAgECAhRkEM/qM/ZFz/lIm/rI5ZWpzEslrDAFBgMrZXAwDTELMAkG
-A1UEAwwCY2EwIBcNMDAwMTAxMDAwMDAwWhgPOTk5OTEyMzEwMDAwMDBaMBExDzAN
-BgNVBAMMBmNsaWVudDAqMAUGAytlcAMhAIRnPBomTqvxUvIFaCiIjqsoukTuBWJu
-QKc1pszb3Ga3oyAwHjAMBgNVHRMBAf8EAjAAMA4GA1UdDwEB/wQEAwIHgDAFBgMr
-ZXADQQC3h9l35SNSbqfi5n8pePlCE3DT+nf8mVSZUMYbJRW1MgUMNQP5skg659Y3
-Eu3PUWlW4GuDc5Lbfy2FtW86a40O
------END CERTIFICATE-----
-";
-
     #[test]
     fn the_validity_of_a_ca_is_judged_at_each_handshake() {
-        let mut trusted = pem::certificates(CERTIFICATES.as_bytes()).unwrap();
+        let mut trusted = pem::certificates(include_bytes!("../../../tests/ca_and_client.pem")).unwrap();
         let client = trusted.pop().unwrap();
         let (first, last) = (trusted[0].not_before, trusted[0].not_after);
         assert_eq!(last - first, 10 * 86_400);

@@ -1,5 +1,5 @@
 //! Finds every block in a PEM file, or says why it can't. rustls's own reader silently skips a block
-//! that is indented or follows a byte order mark. `spec/certificates.toml` has the cases.
+//! that is indented, is UTF-16 or follows a byte order mark. `spec/certificates.toml` has the cases.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -57,8 +57,14 @@ pub fn key(content: &[u8]) -> Parsed<PrivateKeyDer<'static>> {
     block.decode(label).ok_or_else(|| format!("line {line}: the {label} is damaged, or not PKCS #8, PKCS #1 or SEC 1"))
 }
 
+pub fn has_revocation_list(content: &[u8]) -> bool {
+    blocks(content).is_ok_and(|blocks| blocks.iter().any(|block| block.label == "X509 CRL"))
+}
+
 fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
-    let text = String::from_utf8_lossy(content).replace('\u{FEFF}', "").replace("\r\n", "\n");
+    // The blocks are ASCII, to which UTF-16 only adds zeros and its mark. A bundle may mix the encodings.
+    let content = Vec::from_iter(content.iter().copied().filter(|byte| !matches!(byte, 0 | 0xFE | 0xFF)));
+    let text = String::from_utf8_lossy(&content).replace('\u{FEFF}', "").replace("\r\n", "\n");
     let unended = |block: Block| Err(format!("line {}: the block has no END line", block.line));
     let (mut found, mut open) = (Vec::new(), None::<Block>);
     for (line, mut rest) in (1..).zip(text.split(['\n', '\r'])) {

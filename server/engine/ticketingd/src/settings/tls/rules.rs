@@ -22,7 +22,7 @@ pub const KNOWN_TO_WEBPKI: [&str; 6] =
     [KEY_USAGE, ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, NAME_CONSTRAINTS, CRL_POINTS, PURPOSES];
 /// The extensions that the reference also allows to be critical. It checks no policies.
 const KNOWN_TO_OPENSSL: [&str; 6] =
-    [POLICIES, "2.5.29.33", "2.5.29.36", "2.5.29.54", "1.3.6.1.5.5.7.48.1.5", NETSCAPE_TYPE];
+    [POLICIES, POLICY_MAPPINGS, POLICY_CONSTRAINTS, INHIBIT_ANY_POLICY, "1.3.6.1.5.5.7.48.1.5", NETSCAPE_TYPE];
 
 /// Check the client's own certificate, except for its validity period.
 pub fn check_client(client: &Certificate) -> Checked {

@@ -1,0 +1,61 @@
+//! Deals with what a shell would have removed or expanded, like `as_written.py` in the reference.
+
+use std::ops::Range;
+use std::path::Path;
+
+/// Return a text without the white space and byte order marks around it.
+pub fn trimmed(text: &str) -> &str {
+    text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}' || it == '\u{200b}')
+}
+
+pub fn is_quoted(text: &str) -> bool {
+    text.len() > 1 && ['"', '\''].iter().any(|&it| text.starts_with(it) && text.ends_with(it))
+}
+
+/// Whether a value has quotes or a comment, which a shell would drop but Docker passes on.
+pub fn is_wrapped(text: &str) -> bool {
+    let starts_comment = |(at, _)| {
+        let (before, after) = (&text[..at], &text[at + 1..]);
+        before.ends_with(char::is_whitespace) && (after.starts_with(char::is_whitespace) || !after.contains('/'))
+    };
+    is_quoted(text) || text.match_indices('#').any(starts_comment)
+}
+
+/// Return an error if a path has a `~` or `$NAME` that was meant for a shell.
+///
+/// A name that exists is taken literally. So is the last name, which may be that of a new file, unless
+/// the whole path is `~` or `$NAME`.
+pub fn check_expanded(path: &str) -> Result<(), String> {
+    let is_slip = |word: &Range<usize>| match path[word.end..].find('/') {
+        Some(slash) => Path::new(&path[..word.end + slash]).symlink_metadata().is_err(),
+        None => word.len() == path.len() && Path::new(path).symlink_metadata().is_err(),
+    };
+    let Some(word) = shell_words(path).find(is_slip) else { return Ok(()) };
+    let advice = expanded(path).map_or("write the full path".into(), |real| format!("the real path is {real:?}"));
+    Err(format!("nothing expanded {} in {path:?}; {advice}", &path[word]))
+}
+
+/// Find a leading `~`, and each `$NAME` or `${NAME}`.
+fn shell_words(path: &str) -> impl Iterator<Item = Range<usize>> + '_ {
+    let variables = path.match_indices('$').filter_map(|(at, _)| {
+        let braces = usize::from(path[at + 1..].starts_with('{'));
+        let name = &path[at + 1 + braces..];
+        let rest = name.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
+        let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_');
+        (is_name && (braces == 0 || rest.starts_with('}'))).then(|| at..path.len() - rest.len() + braces)
+    });
+    (path == "~" || path.starts_with("~/")).then_some(0..1).into_iter().chain(variables)
+}
+
+/// Return a path as a shell would expand it, if that is known.
+fn expanded(path: &str) -> Option<String> {
+    let (mut real, mut done) = (String::new(), 0);
+    for word in shell_words(path) {
+        let name = path[word.clone()].trim_matches(['$', '{', '}']).replace('~', "HOME");
+        // A variable that doesn't name a directory may hold a secret.
+        let folder = std::env::var(name).ok().filter(|value| Path::new(value).is_dir())?;
+        real = real + &path[done..word.start] + &folder;
+        done = word.end;
+    }
+    Some(real + &path[done..])
+}
