@@ -52,6 +52,26 @@ def test_a_silent_peer_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
         asyncio.run(body(stack))
 
 
+def test_a_peer_that_waits_for_the_server_does_not_time_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(tls_queue, "TIMEOUT_S", 0.001)
+    monkeypatch.setattr(TlsQueue, "_begin_newest", lambda _: None)
+
+    async def body(stack: ExitStack) -> None:
+        (peer, waiting), (_, silent) = queued(stack, TlsQueue(asyncio.get_running_loop(), 1), 2)
+        peer.send(b"hello")
+        await asyncio.wait([silent], timeout=60)
+        assert isinstance(silent.exception(), TimeoutError)
+        assert not waiting.done()
+        peer.close()
+        with pytest.raises(ConnectionResetError):
+            await asyncio.wait_for(waiting, 60)
+
+    with ExitStack() as stack:
+        asyncio.run(body(stack))
+
+
 @pytest.mark.parametrize(("cost_ns", "share"), [(0, 64), (1_000_000, 10), (50_000_000, 1)])
 def test_the_share_depends_on_what_a_signature_costs(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, cost_ns: int, share: int

@@ -56,6 +56,8 @@ TIMERS_PER_TURN = 256
 
 The rest are deferred to the next iteration, so that a burst of timers doesn't delay clients.
 """
+_UNREAD_NS = SECOND
+"""How long an expired timeout waits for the driver to pass on a connection's input."""
 _DRAW_BYTES = 4
 """The number of random bytes reserved for choosing a connection to evict.
 
@@ -87,6 +89,8 @@ class BaseDispatcher(Inspectable):
         self.draining = False
         self.late: set[int] = set()
         """See `Dispatcher.late`."""
+        self.has_input: Callable[[int], bool] = lambda _: False
+        """See `Dispatcher.has_input`."""
         self.now_ns = 0
         """The time of the last `end_turn` call."""
         self._sessions = sessions
@@ -197,7 +201,7 @@ class BaseDispatcher(Inspectable):
         """See `Dispatcher.pause`."""
         paused = self.connections.get(connection)
         if paused is not None and paused.is_established:
-            paused.state = PAUSED
+            paused.state, paused.heard_ns = PAUSED, now_ns
             self._set_timer(paused, now_ns + c.SLOW_READER_TIMEOUT_MS * MS)
 
     def resume(self, connection: int, now_ns: int) -> None:
@@ -213,6 +217,11 @@ class BaseDispatcher(Inspectable):
         if (largest := self.connections.get(connection)) is not None:
             text = "the server's buffers are full, and this connection used the most"
             self._close(largest, Closing(c.ERROR_SLOW_READER, text))
+
+    def discount_stall(self, stall_ns: int, now_ns: int) -> None:
+        """See `Dispatcher.discount_stall`. Each timer finds its new deadline when it fires."""
+        for connection in self.connections.values():
+            connection.heard_ns = min(connection.heard_ns + stall_ns, now_ns)
 
     def configure(self, limits: Limits, secrets: Sequence[NamedSecret], now_ns: int) -> None:
         """See `Dispatcher.configure`."""
@@ -438,10 +447,13 @@ class BaseDispatcher(Inspectable):
             if connection.state is DENIED:
                 self._close(connection, connection.denial)
             elif connection.state is GREETED:
-                self._close(connection, Closing(c.ERROR_HANDSHAKE_TIMEOUT, "no hello after 5 s"))
+                if self._is_overdue(connection, c.HANDSHAKE_TIMEOUT_MS * MS, now_ns):
+                    text = "no hello after 5 s"
+                    self._close(connection, Closing(c.ERROR_HANDSHAKE_TIMEOUT, text))
             elif connection.state is PAUSED:
-                text = f"more than {self._limits.unsent_bytes} bytes were not read for 30 s"
-                self._close(connection, Closing(c.ERROR_SLOW_READER, text))
+                if self._is_overdue(connection, c.SLOW_READER_TIMEOUT_MS * MS, now_ns):
+                    text = f"more than {self._limits.unsent_bytes} bytes were not read for 30 s"
+                    self._close(connection, Closing(c.ERROR_SLOW_READER, text))
             else:
                 self._check_silence(connection, now_ns)
         timers.look_ahead()
@@ -449,11 +461,20 @@ class BaseDispatcher(Inspectable):
     def _check_silence(self, connection: Connection, now_ns: int) -> None:
         keepalive_s = self._authority.keepalive_s
         allowed_s = c.SILENCE_KEEPALIVES * keepalive_s
-        if connection.heard_ns + allowed_s * SECOND > now_ns:
-            self._watch_silence(connection)
-        else:
+        if self._is_overdue(connection, allowed_s * SECOND, now_ns):
             text = f"nothing received for {allowed_s} s; send a ping every {keepalive_s} s"
             self._close(connection, Closing(c.ERROR_IDLE_TIMEOUT, text))
+
+    def _is_overdue(self, connection: Connection, allowed_ns: int, now_ns: int) -> bool:
+        """Return whether the client has used up its time. If it hasn't, set its timer again."""
+        ends_ns = connection.heard_ns + allowed_ns
+        if ends_ns <= now_ns:
+            # A paused connection's input stays unread through the client's own fault.
+            if connection.state is PAUSED or not self.has_input(connection.number):
+                return True
+            ends_ns = now_ns + _UNREAD_NS
+        self._set_timer(connection, ends_ns)
+        return False
 
     # Queries
 

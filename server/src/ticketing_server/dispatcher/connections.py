@@ -91,6 +91,7 @@ class Connection:
         self.prefix: bytes | None = None
         """The start of every key that the client may use, or None if it may use none."""
         self.heard_ns = now_ns
+        """When the current timeout began: at the greeting, the last input, or the pause."""
         self.denial: Closing
         """The error to send when the timer fires. It is set on entering `DENIED`."""
         self.close_reason = ""

@@ -18,7 +18,7 @@ turn began reading from the sockets.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol
 
@@ -230,6 +230,11 @@ class Dispatcher(Protocol):
     """The total size of all input so far."""
     sent_bytes: int
     """The total size of all outputs so far."""
+    has_input: Callable[[int], bool]
+    """Returns whether a connection has input that `feed` has yet to get. The driver sets it.
+
+    `end_turn` asks before it closes a connection for a missing hello or for silence.
+    """
 
     def open(self, connection: int, peer: Peer, entropy: bytes, now_ns: int) -> None:
         """Add a connection. Its number must never have been used before.
@@ -277,6 +282,12 @@ class Dispatcher(Protocol):
 
     def shed(self, connection: int) -> None:
         """Close a connection as a slow reader, because the driver's buffers are full."""
+
+    def discount_stall(self, stall_ns: int, now_ns: int) -> None:
+        """Extend the connections' timeouts by a time in which the server couldn't run.
+
+        Leases and waits are unaffected.
+        """
 
     def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
         """Process expired timers and new input.

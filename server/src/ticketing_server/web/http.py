@@ -15,6 +15,7 @@ from typing import cast
 
 import h11
 
+from ticketing_server.driver.clients.timeouts import Timeout
 from ticketing_server.driver.descriptors import KEPT_FROM_HTTP, ceiling
 from ticketing_server.web.site import Request, Response, Site, refused
 
@@ -97,7 +98,7 @@ class HttpConnection(asyncio.Protocol):
         self._server = server
         self._h11 = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Timeout | None = None
         self._request: h11.Request | None = None
         self._is_local = False
         self._ended = False
@@ -170,7 +171,7 @@ class HttpConnection(asyncio.Protocol):
     def _restart_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(REQUEST_TIMEOUT_S, self.abort)
+        self._timer = Timeout(asyncio.get_running_loop(), REQUEST_TIMEOUT_S, self.abort)
 
     def _advance(self) -> None:
         """Answer all complete requests, but stop if the peer isn't reading the responses."""

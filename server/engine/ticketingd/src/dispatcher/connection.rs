@@ -60,6 +60,7 @@ pub struct Connection<S> {
     /// This connection's part of `Buffers::blocked_bytes`.
     pub(super) blocked_bytes: usize,
     pub(super) has_news: bool,
+    /// When the current timeout began: at the greeting, the last input, or the pause.
     pub(super) heard_ns: u64,
     pub(super) due_ns: u64,
 }

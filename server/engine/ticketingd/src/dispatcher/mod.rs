@@ -8,6 +8,8 @@ mod admission;
 mod buffers;
 mod connection;
 mod events;
+#[cfg(test)]
+mod tests;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -36,6 +38,8 @@ pub const PART_BYTES: usize = 16_384;
 /// The same limit while a set waits, because one request can then cause much more work.
 const PART_BYTES_OF_SETS: usize = 1024;
 const TIMERS_PER_TURN: usize = 256;
+/// How long an expired timeout waits for the driver to pass on a connection's input.
+const UNREAD_NS: u64 = SECOND;
 /// The frame that asks a client to reconnect.
 const NO_LEADER: &[u8] = &[REPLY_LEADER, 0, 0];
 
@@ -69,6 +73,9 @@ pub struct Dispatcher<S> {
     pub connections: Slab<Connection<S>>,
     /// The slots of the connections that are still in the handshake.
     pub handshakes: Vec<u32>,
+    /// Returns whether a socket has input that `feed` has yet to get. `end_turn` asks before it closes a
+    /// connection for a missing hello or for silence.
+    pub has_input: fn(&S) -> bool,
     /// If this is empty, all secrets have been revoked, and nobody is admitted.
     secrets: Vec<Secret>,
     batch: Batch,
@@ -97,6 +104,7 @@ impl<S> Dispatcher<S> {
             is_draining: false,
             connections: Slab::new(),
             handshakes: Vec::new(),
+            has_input: |_| false,
             // Without a secret, clients authenticate with the empty one.
             secrets: if secrets.is_empty() { vec![Secret::empty()] } else { secrets },
             batch: Batch::default(),
@@ -155,6 +163,7 @@ impl<S> Dispatcher<S> {
     /// Start the time limit for the hello. The driver calls this again after a TLS handshake.
     pub fn await_hello(&mut self, slot: u32, now: u64) {
         if self.connections[slot].state == State::Greeted {
+            self.connections[slot].heard_ns = now;
             self.set_timer(slot, now + ns(HANDSHAKE_TIMEOUT_MS));
         }
     }
@@ -373,7 +382,7 @@ impl<S> Dispatcher<S> {
             self.buffers.recount(connection);
         }
         if connection.state == State::Open && unsent > self.limits.unsent_bytes {
-            connection.state = State::Paused;
+            (connection.state, connection.heard_ns) = (State::Paused, now);
             self.set_timer(slot, now + ns(SLOW_READER_TIMEOUT_MS));
         } else if connection.state == State::Paused && unsent <= self.limits.unsent_bytes / 4 {
             (connection.state, connection.heard_ns) = (State::Open, now);
@@ -382,6 +391,19 @@ impl<S> Dispatcher<S> {
     }
 
     // Timers
+
+    /// Extend the connections' timeouts by a time in which the server couldn't run. Each timer finds its
+    /// new deadline when it fires. Leases and waits are unaffected.
+    #[cold]
+    pub fn discount_stall(&mut self, stall_ns: u64, now: u64) {
+        for &(_, slot) in &self.timers {
+            let connection = &mut self.connections[slot];
+            connection.heard_ns = now.min(connection.heard_ns + stall_ns);
+            if let State::Lingering { until_ns } = &mut connection.state {
+                *until_ns = (*until_ns + stall_ns).min(now + ns(DRAIN_TIMEOUT_MS));
+            }
+        }
+    }
 
     fn set_timer(&mut self, slot: u32, due_ns: u64) {
         let earlier = std::mem::replace(&mut self.connections[slot].due_ns, due_ns);
@@ -393,8 +415,27 @@ impl<S> Dispatcher<S> {
         u64::from(SILENCE_KEEPALIVES) * self.limits.keepalive_s * SECOND
     }
 
+    /// Return when to look at a connection again, if its client hasn't used up its time.
+    fn time_left_until(&self, slot: u32, now: u64) -> Option<u64> {
+        let Connection { state, heard_ns, socket, .. } = &self.connections[slot];
+        let allowed_ns = match state {
+            State::Greeted => ns(HANDSHAKE_TIMEOUT_MS),
+            State::Open => self.silence_ns(),
+            State::Paused => ns(SLOW_READER_TIMEOUT_MS),
+            _ => return None,
+        };
+        if heard_ns + allowed_ns > now {
+            return Some(heard_ns + allowed_ns);
+        }
+        // A paused connection's input stays unread through the client's own fault.
+        (*state != State::Paused && (self.has_input)(socket)).then_some(now + UNREAD_NS)
+    }
+
     fn on_timer(&mut self, slot: u32, now: u64) {
-        let Connection { state, heard_ns, is_blocked, .. } = self.connections[slot];
+        if let Some(due_ns) = self.time_left_until(slot, now) {
+            return self.set_timer(slot, due_ns);
+        }
+        let Connection { state, is_blocked, .. } = self.connections[slot];
         let (code, text) = match state {
             State::Greeted => (ERROR_HANDSHAKE_TIMEOUT, format!("no hello after {} s", HANDSHAKE_TIMEOUT_MS / 1000)),
             State::Denied if self.secrets.first().is_some_and(|secret| secret.value.is_empty()) => {
@@ -404,9 +445,6 @@ impl<S> Dispatcher<S> {
             State::Paused => {
                 let (limit, seconds) = (self.limits.unsent_bytes, SLOW_READER_TIMEOUT_MS / 1000);
                 (ERROR_SLOW_READER, format!("more than {limit} bytes were not read for {seconds} s"))
-            }
-            State::Open if heard_ns + self.silence_ns() > now => {
-                return self.set_timer(slot, heard_ns + self.silence_ns());
             }
             State::Open => {
                 let (silent_s, keepalive_s) = (self.silence_ns() / SECOND, self.limits.keepalive_s);

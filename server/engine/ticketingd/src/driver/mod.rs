@@ -46,6 +46,9 @@ const ACCEPTS_PER_TURN: usize = 64;
 const KEPT_DESCRIPTORS: u64 = 40;
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;
+/// The most that the time between two turns counts for in a client's timeout. The rest of a longer gap
+/// is a stall: the process was stopped, or its machine was paused.
+const GAP_NS_MAX: u64 = 1500 * MS;
 const LAG_SAMPLES: usize = 20;
 const EVENTS_MAX: usize = 1024;
 
@@ -125,6 +128,8 @@ pub struct Server {
     buffer: Vec<u8>,
     due_ns: u64,
     tick_ns: u64,
+    /// If the next turn ends after this time, the server has stalled since then.
+    stalls_at_ns: u64,
     lags_ns: [u64; LAG_SAMPLES],
 }
 
@@ -146,8 +151,10 @@ impl Server {
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
         let unix_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let now = clock_ns();
+        let mut dispatcher = Dispatcher::new(settings.limits, settings.access.secrets.clone(), log, unix_ms, now);
+        dispatcher.has_input = Socket::has_input;
         Ok(Server {
-            dispatcher: Dispatcher::new(settings.limits, settings.access.secrets.clone(), log, unix_ms, now),
+            dispatcher,
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             listeners,
@@ -160,6 +167,7 @@ impl Server {
             buffer: vec![0; PART_BYTES],
             due_ns: now,
             tick_ns: now + TICK_NS,
+            stalls_at_ns: now + GAP_NS_MAX,
             lags_ns: [0; LAG_SAMPLES],
         })
     }
@@ -208,6 +216,11 @@ impl Server {
         self.accept(now);
         // A lease must not begin before its request was read.
         let now = clock_ns();
+        if now > self.stalls_at_ns {
+            self.dispatcher.discount_stall(now - self.stalls_at_ns, now);
+            self.web.discount_stall(now - self.stalls_at_ns);
+        }
+        self.stalls_at_ns = now + GAP_NS_MAX;
         self.due_ns = self.dispatcher.end_turn(now).min(self.tick_ns);
         self.pace.measured(bytes, clock_ns() - now);
         while let Some(slot) = self.dispatcher.next_with_news() {

@@ -1,6 +1,7 @@
 //! A non-blocking connection, with or without TLS, that remembers whether it has more to read.
 
 use std::io::{self, ErrorKind, Read, Write};
+use std::mem::MaybeUninit;
 use std::net::Shutdown;
 use std::sync::Arc;
 
@@ -132,6 +133,11 @@ impl Socket {
 
     pub fn may_have_input(&self) -> bool {
         !self.has_ended && (self.wire.is_readable || self.has_plaintext)
+    }
+
+    /// Whether input is waiting, even if no event has reported it yet. This may cost a system call.
+    pub fn has_input(&self) -> bool {
+        self.may_have_input() || self.wire.stream.options().peek(&mut [MaybeUninit::uninit()]).is_ok_and(|it| it > 0)
     }
 
     pub fn is_securing(&self) -> bool {

@@ -61,12 +61,18 @@ impl Web {
         }
     }
 
+    /// Extend the connections' timeouts by a time in which the server couldn't run.
+    pub fn discount_stall(&mut self, stall_ns: u64) {
+        self.visitors.iter_mut().for_each(|visitor| visitor.until_ns += stall_ns);
+    }
+
     /// Do a bounded amount of work, and return when to call again.
     pub fn turn<S>(&mut self, registry: &Registry, dispatcher: &Dispatcher<S>, now: u64) -> u64 {
         let mut due_ns = self.accept(registry, now);
         for _ in 0..self.visitors.len() {
             let Some(mut visitor) = self.visitors.pop_front() else { break };
-            if now < visitor.until_ns && self.serve(&mut visitor, registry, dispatcher, now) {
+            let is_unread = || matches!(visitor.step, Step::Reading(_)) && visitor.socket.has_input();
+            if (now < visitor.until_ns || is_unread()) && self.serve(&mut visitor, registry, dispatcher, now) {
                 due_ns = due_ns.min(match visitor.step {
                     _ if visitor.socket.may_have_input() => now,
                     Step::Waiting(_) => now + NS_PER_SCRAPE,

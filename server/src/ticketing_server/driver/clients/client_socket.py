@@ -8,10 +8,12 @@ import os
 import socket
 from collections import OrderedDict
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Protocol
 
 from ticketing_server.dispatcher.interface import ENTROPY_BYTES, Dispatcher, Peer
-from ticketing_server.driver.clients.sockets import queued_bytes, reset_on_close
+from ticketing_server.driver.clients.sockets import is_readable, queued_bytes, reset_on_close
+from ticketing_server.driver.clients.timeouts import Timeout
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
@@ -85,8 +87,7 @@ class ClientSocket(asyncio.Protocol):
         self._unfed = b""
         """Data from the socket. Its first `_fed` bytes have been passed to the dispatcher."""
         self._fed = 0
-        self._linger_ends_s = 0.0
-        self._linger_timer: asyncio.TimerHandle | None = None
+        self._linger_timer: Timeout | None = None
 
     def greet(self, accepted: socket.socket) -> None:
         """Register the connection and send the greeting before creating the asyncio transport.
@@ -170,6 +171,16 @@ class ClientSocket(asyncio.Protocol):
     def has_backlog(self) -> bool:
         """Whether more than a small read is waiting to be passed to the dispatcher."""
         return len(self._unfed) > SMALL_READ_BYTES
+
+    def has_input(self) -> bool:
+        """Return whether input is waiting here, in the TLS layer or in the kernel."""
+        connected = self._socket()
+        if self._unfed or connected is None or connected.fileno() < 0:
+            # Without a socket, reading has yet to begin, or `connection_lost` is about to follow.
+            return True
+        if self.peer.transport == "tls" and self.transport.get_read_buffer_size():
+            return True
+        return is_readable(connected)
 
     def _room(self) -> int:
         """Return how many bytes may be passed to the dispatcher in this event loop iteration."""
@@ -271,22 +282,24 @@ class ClientSocket(asyncio.Protocol):
         if transport is None or transport.is_closing():
             return  # `connection_made` calls this method again.
         loop = self._server.loop
-        self._linger_ends_s = loop.time() + _DRAIN_S
         if self._ended:
             transport.close()
-            self._linger_timer = loop.call_later(_DRAIN_S, transport.abort)
+            self._linger_timer = Timeout(loop, _DRAIN_S, transport.abort)
             return
         if not transport.is_reading():
             transport.resume_reading()
         if transport.can_write_eof():
             with contextlib.suppress(OSError):
                 transport.write_eof()
-        self._linger_timer = loop.call_later(_LINGER_S, self._end_linger)
+        self._linger_on(_DRAIN_S)
 
-    def _end_linger(self) -> None:
-        loop = self._server.loop
-        if self.transport.get_write_buffer_size() and loop.time() < self._linger_ends_s:
-            self._linger_timer = loop.call_later(_LINGER_S, self._end_linger)
+    def _linger_on(self, left_s: float) -> None:
+        end = partial(self._end_linger, left_s - _LINGER_S)
+        self._linger_timer = Timeout(self._server.loop, _LINGER_S, end)
+
+    def _end_linger(self, left_s: float) -> None:
+        if self.transport.get_write_buffer_size() and left_s > 0:
+            self._linger_on(left_s)
         else:
             self.transport.abort()
 

@@ -31,6 +31,7 @@ from ticketing_server.driver.clients.client_socket import (
 )
 from ticketing_server.driver.clients.memory_guard import MemoryGuard
 from ticketing_server.driver.clients.sockets import BindError, Listener, bind, has_left, prepare
+from ticketing_server.driver.clients.timeouts import GAP_S_MAX, TICK_S, Timeout
 from ticketing_server.driver.clients.tls_queue import TIMEOUT_S, TlsQueue, Turn, begun_per_turn
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import KEPT_FROM_CLIENTS, ceiling, explain
@@ -42,17 +43,15 @@ from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.table import Settings
+from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.reports import Event
 
 _ACCEPTS_PER_CALL = 512
 _GREETINGS_PER_TURN = 64
 _ACCEPT_PAUSE_S = 1.0
-_TIMER_S_MAX = 1.0
-"""The maximum timer delay.
-
-The event loop's clock stops while the machine is suspended, but the dispatcher's clock doesn't, so
-a long timer could fire much too late.
-"""
+_GAP_NS_MAX = int(GAP_S_MAX * 1e9)
+_YEAR_S = 365 * 86_400.0
+"""Stands in for no limit on a TLS handshake. The event loop's own limit would count stalls."""
 _TURN_BYTES = 65_536
 """The number of input bytes to process per event loop iteration.
 
@@ -101,6 +100,7 @@ class Server:
         self.settings = settings
         self.limits = settings.limits
         self.dispatcher: Dispatcher = dispatcher or _memory_dispatcher(settings)
+        self.dispatcher.has_input = self._has_input
         self.reads_clients = True
         self._after_turn = after_turn
         self._is_prepared = False
@@ -127,6 +127,8 @@ class Server:
         """The number of reads from clients in this event loop iteration."""
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ns = 0
+        self._stalls_at_ns = NEVER
+        """If the next turn ends after this time, the server has stalled since then."""
         self._empty: asyncio.Event | None = None
         self.feeds_until = sys.maxsize
         """The value of `Dispatcher.received_bytes` at which input waits for the next turn."""
@@ -231,7 +233,10 @@ class Server:
         if self._is_halted:
             return
         now_ns = clock_ns()
+        if now_ns > self._stalls_at_ns:
+            self.dispatcher.discount_stall(now_ns - self._stalls_at_ns, now_ns)
         outputs, deadline_ns = self.dispatcher.end_turn(now_ns)
+        self._stalls_at_ns = NEVER if deadline_ns is None else now_ns + _GAP_NS_MAX
         if self._after_turn is not None and self._after_turn() != self.reads_clients:
             self._read_clients(not self.reads_clients)
         sockets = self.sockets
@@ -252,6 +257,11 @@ class Server:
         if self._on_event is not None:
             for event in self.dispatcher.take_events():
                 self._on_event(event)
+
+    def _has_input(self, number: int) -> bool:
+        client = self.sockets.get(number)
+        # A lost connection stays with the dispatcher only until its last input has been handled.
+        return client is None or client.has_input()
 
     def _read_on(self) -> None:
         """Process input from the busy connections one by one, stopping if time runs out."""
@@ -291,12 +301,16 @@ class Server:
                 self._guard.add_closing()
 
     def _arm(self, deadline_ns: int, now_ns: int) -> None:
-        """Set the timer. Its delay is rounded up, so that the timer never fires too early."""
+        """Set the timer. Its delay is rounded up, so that the timer never fires too early.
+
+        The delay is short, because the event loop's clock stops while the machine is suspended, and
+        because a long gap between two turns counts as a stall.
+        """
         if self._timer is not None:
             self._timer.cancel()
         self._timer_ns = deadline_ns
         delay_ms = max(0, deadline_ns - now_ns + 999_999) // 1_000_000
-        self._timer = self.loop.call_later(min(delay_ms / 1000, _TIMER_S_MAX), self._on_timer)
+        self._timer = self.loop.call_later(min(delay_ms / 1000, TICK_S), self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None
@@ -395,7 +409,7 @@ class Server:
         self._accepting.remove(turn)
         error = asyncio.CancelledError() if turn.cancelled() else turn.exception()
         if error is None and not self._is_halted:
-            self._begin(accepted, peer, {"ssl": self._tls, "ssl_handshake_timeout": TIMEOUT_S})
+            self._begin(accepted, peer, {"ssl": self._tls, "ssl_handshake_timeout": _YEAR_S})
             return
         accepted.close()
         if error is not None:
@@ -410,6 +424,10 @@ class Server:
         task = self.loop.create_task(self._connect(accepted, client, tls_options))
         self._accepting.add(task)
         task.add_done_callback(partial(self._end_accepting, accepted, client))
+        if tls_options:
+            text = f"the handshake took longer than {TIMEOUT_S:g} s"
+            timeout = Timeout(self.loop, TIMEOUT_S, partial(task.cancel, text))
+            task.add_done_callback(lambda _: timeout.cancel())
 
     async def _connect(
         self, accepted: socket.socket, client: ClientSocket, tls_options: dict[str, Any]

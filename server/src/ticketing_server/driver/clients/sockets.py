@@ -176,6 +176,13 @@ def has_hung_up(accepted: socket.socket) -> bool:
     return bool(poll.poll(0))
 
 
+def is_readable(connected: socket.socket) -> bool:
+    """Return whether a read would find data, the end of the stream or an error."""
+    poll = select.poll()
+    poll.register(connected, select.POLLIN)
+    return bool(poll.poll(0))
+
+
 def queued_bytes(connected: socket.socket) -> int:
     """Return the kernel's memory for a socket's queues, which counts against a container."""
     if sys.platform == "linux":

@@ -13,13 +13,15 @@ import ssl
 import time
 from collections import OrderedDict
 from contextlib import suppress
+from functools import partial
 
 from ticketing_server.driver.clients.client_socket import TURN_NS
 from ticketing_server.driver.clients.sockets import has_hung_up
+from ticketing_server.driver.clients.timeouts import Timeout
 from ticketing_server.protocol import constants_gen as c
 
 TIMEOUT_S = c.HANDSHAKE_TIMEOUT_MS / 1000
-"""How long a connection may wait for its turn, and then how long its handshake may take."""
+"""How long a connection may take to send its first byte, and then to finish its handshake."""
 _BEGUN_PER_TURN_MAX = 64
 _LOOKS_PER_TURN = 256
 
@@ -50,12 +52,10 @@ class TlsQueue:
     def __init__(self, loop: asyncio.AbstractEventLoop, per_turn: int) -> None:
         self.per_turn = per_turn
         self._loop = loop
-        self._waiting: OrderedDict[Turn, tuple[socket.socket, float]] = OrderedDict()
-        """Each connection's socket and deadline, oldest first."""
+        self._waiting: dict[Turn, tuple[socket.socket, Timeout]] = {}
         self._ready: OrderedDict[Turn, None] = OrderedDict()
         """The waiting connections that have sent something, in that order."""
         self._is_due = False
-        self._timer: asyncio.TimerHandle | None = None
 
     def add(self, accepted: socket.socket) -> Turn:
         """Return a connection's turn, which fails with OSError if the peer hangs up or times out.
@@ -64,14 +64,16 @@ class TlsQueue:
         """
         turn: Turn = self._loop.create_future()
         turn.add_done_callback(self._forget)
-        self._waiting[turn] = accepted, self._loop.time() + TIMEOUT_S
+        self._wait(turn, accepted)
         self._loop.add_reader(accepted.fileno(), self._on_input, turn)
-        if self._timer is None:
-            self._timer = self._loop.call_later(TIMEOUT_S, self._expire)
         return turn
 
+    def _wait(self, turn: Turn, accepted: socket.socket) -> None:
+        self._waiting[turn] = accepted, Timeout(self._loop, TIMEOUT_S, partial(self._expire, turn))
+
     def _forget(self, turn: Turn) -> None:
-        accepted, _ = self._waiting.pop(turn)
+        accepted, timeout = self._waiting.pop(turn)
+        timeout.cancel()
         self._loop.remove_reader(accepted.fileno())
         self._ready.pop(turn, None)
 
@@ -105,11 +107,11 @@ class TlsQueue:
             turn.set_exception(ConnectionResetError())
         return turn.done()
 
-    def _expire(self) -> None:
-        self._timer, now_s = None, self._loop.time()
-        for turn, (_, ends_s) in self._waiting.items():
-            if ends_s > now_s:
-                self._timer = self._loop.call_later(ends_s - now_s, self._expire)
-                return
-            if not turn.done():
-                turn.set_exception(TimeoutError(f"no handshake after {TIMEOUT_S:g} s"))
+    def _expire(self, turn: Turn) -> None:
+        if self._is_gone(turn):
+            return
+        if turn in self._ready:
+            # The peer has done its part, and is waiting for the server.
+            self._wait(turn, self._waiting[turn][0])
+        else:
+            turn.set_exception(TimeoutError(f"no handshake after {TIMEOUT_S:g} s"))
