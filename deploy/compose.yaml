@@ -10,6 +10,8 @@ services:
       context: ../server
       dockerfile: ../deploy/Dockerfile
     image: ticketing-server:0.2.0
+    # No registry has this image, so Compose builds it.
+    pull_policy: never
     environment:
       TICKETING_SECRET: ${TICKETING_SECRET:?is missing from .env}
       # How long the server grants nothing if its volume is new. Set your longest lease in .env, in case the volume is ever lost.

@@ -1,6 +1,8 @@
-# A cluster of three nodes with TLS, for use without Helm. This file is made from the chart in deploy/helm. Build the image, push it to your
-# registry, and enter its name under "image" below. Then run:
+# A cluster of three nodes with TLS, for use without Helm. This file is made from the chart in deploy/helm. Under "image" below, put your
+# registry in front of the name. Then run this in the root of your clone:
 #
+#   docker build --file deploy/Dockerfile --tag YOUR-REGISTRY/ticketing-server:0.2.0 server
+#   docker push YOUR-REGISTRY/ticketing-server:0.2.0
 #   ticketing-server certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc'
 #   kubectl create namespace ticketing
 #   kubectl --namespace ticketing create secret generic ticketing-tls --from-file=ca.crt=certs/ca.pem \

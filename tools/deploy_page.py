@@ -24,7 +24,7 @@ TARGET = ROOT / "docs/deploy/server_gen.js"
 DEPLOY = ROOT / "deploy"
 DAEMON_SETTINGS = ROOT / "server/engine/ticketingd/src/settings/table.rs"
 DAEMON_DOCKERFILE = DEPLOY / "Dockerfile.ticketingd"
-_WRITTEN_BY_THE_FORM = ("build", "image", "environment", "mem_limit", "ports", "volumes")
+_FROM_THE_FORM = ("build", "image", "pull_policy", "environment", "mem_limit", "ports", "volumes")
 
 
 def field_of(setting: Setting) -> dict[str, object] | None:
@@ -91,7 +91,7 @@ def script() -> str:
         "image": image_of(DEPLOY / "Dockerfile"),
         "imageUser": found(r"^USER (\d+)", DEPLOY / "Dockerfile")[1],
         "imageData": found(r"TICKETING_DATA_DIR=(\S+)", DEPLOY / "Dockerfile")[1],
-        "service": {key: service[key] for key in service if key not in _WRITTEN_BY_THE_FORM},
+        "service": {key: service[key] for key in service if key not in _FROM_THE_FORM},
         "programDirectory": found(r"^ExecStart=(.+)/ticketing-server$", unit)[1],
         "stateDirectory": "/var/lib/" + found(r"^StateDirectory=(.+)", unit)[1],
         "unit": [line for line in unit.read_text("utf-8").splitlines() if line[:1] != "#"],

@@ -1,6 +1,8 @@
-# The settings of the chart, with their defaults. The packaged chart of a release pulls that release's image. To install from a clone,
-# build the image and push it to your registry. Then run:
+# The settings of the chart, with their defaults. A release's packaged chart names that release's image. To install from a clone, build
+# the image and push it to your registry. In the root of the clone, run:
 #
+#   docker build --file deploy/Dockerfile --tag YOUR-REGISTRY/ticketing-server:0.2.0 server
+#   docker push YOUR-REGISTRY/ticketing-server:0.2.0
 #   helm install ticketing deploy/helm --namespace ticketing --create-namespace --set image.repository=YOUR-REGISTRY/ticketing-server \
 #       --set resources.limits.memory=1Gi
 #
@@ -10,6 +12,7 @@
 nodes: 3
 
 image:
+  # A name without a registry works only if you have loaded the image onto every machine.
   repository: ticketing-server
   # Default: the version of this chart.
   tag: ""

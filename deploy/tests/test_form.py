@@ -151,6 +151,7 @@ def test_compose_accepts_the_file(form: Form, mode: str, is_local: bool, tmp_pat
             "127.0.0.1" if is_local else None
         }
         assert service["read_only"]
+        assert service["pull_policy"] == "never"
         assert int(service["mem_limit"]) == 1 << 30
         assert service["environment"]["TICKETING_MAX_MEMORY"] == "1GiB"
 
@@ -172,6 +173,16 @@ def test_the_compose_files_of_three_machines_form_a_cluster(form: Form, tmp_path
         nodes.append(Container(str(slot), address, image_command(), environment, replaced, log))
     with running(nodes):
         lock_with(nodes[0].translate(blocks["client"]), tmp_path)
+
+
+def test_only_an_image_that_the_user_names_is_pushed_or_pulled(form: Form) -> None:
+    for image in ("", "registry.example/locks"):
+        compose = form.fill(mode="3", platform="compose", image=image, grow=True)
+        chart = form.fill(grow=False, platform="helm")
+        assert ("pull_policy" in compose["compose-0"]) == (not image)
+        assert ("--pull never" in compose["grow"]) == (not image)
+        assert ("pullPolicy" in chart["values"]) == (not image)
+        assert ("docker push" in chart["image"]) == bool(image)
 
 
 @pytest.mark.parametrize(("mode", "is_external"), [("3", False), ("5", True)])

@@ -55,6 +55,8 @@ class Plan {
     this.isNested = this.isCluster && !this.isGrown && Boolean(answers.nested);
     this.namespace = answers.namespace || "ticketing";
     this.image = answers.image || this.program;
+    /** Whether the image has its default name, which no registry has. Nothing may try to pull it. */
+    this.isImageLocal = !answers.image;
     const isCommand = this.platform === "command";
     /** The folder whose `bin` has the installed programs. */
     this.prefix = this.isDaemon ? "programs" : this.platform === "systemd" ? "/opt/ticketing" : "venv";

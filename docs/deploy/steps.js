@@ -131,6 +131,7 @@ function composeFile(plan, nodes) {
   /** @param {Member} node */
   const service = (node) => ({
     image: `${plan.image}:${SERVER.version}`,
+    ...(plan.isImageLocal && { pull_policy: "never" }),
     environment: variablesOf(plan.settingsOf(node)),
     ...(plan.memory > 0 && { mem_limit: sizeText(plan.memory, "MiB") }),
     ports: published.map((name) => {
@@ -158,9 +159,13 @@ function imageStep(plan) {
   const image = `${plan.image}:${SERVER.version}`;
   const { dockerfile, context } = plan.isDaemon ? SERVER.daemon.image : SERVER.image;
   const lines = [`docker build -f ${CLONE}/${dockerfile} -t ${image} ${CLONE}/${context}`];
-  if (plan.platform === "helm") lines.push(`docker push ${image}`);
-  const text =
-    plan.platform === "helm" ? "The image's name must start with your registry." : "Each machine needs the image, and this command needs the clone.";
+  let text = "Each machine needs the image, and this command needs the clone.";
+  if (plan.platform === "helm" && plan.isImageLocal) {
+    text = "To push the image to your registry, enter a name that starts with the registry under Image. Otherwise, load the image onto every machine yourself.";
+  } else if (plan.platform === "helm") {
+    text = "The image's name must start with your registry.";
+    lines.push(`docker push ${image}`);
+  }
   return { title: "Build the image", text, blocks: [{ id: "image", name: "Build command", lines }] };
 }
 
@@ -217,7 +222,7 @@ function helmSteps(plan) {
   };
   const values = {
     nodes: plan.size,
-    image: { repository: plan.image },
+    image: { repository: plan.image, ...(plan.isImageLocal && { pullPolicy: "Never" }) },
     secrets: { existing: "ticketing-secrets", ...(access && { access: true }) },
     ...(plan.hasTls && { tls: { existing: "ticketing-tls" } }),
     ...(plan.hasHosts && { external: { serviceType: "LoadBalancer", addresses: plan.endpoints } }),
@@ -251,7 +256,7 @@ function helmSteps(plan) {
 function growStep(plan) {
   const grow = ["grow", "--slots", String(plan.size), "--data-dir"];
   const container = [
-    ["docker", "run", "--rm", "--volume", `${DURABLE_VOLUME}:${SERVER.stateDirectory}`],
+    ["docker", "run", "--rm", ...(plan.isImageLocal ? ["--pull", "never"] : []), "--volume", `${DURABLE_VOLUME}:${SERVER.stateDirectory}`],
     ["--entrypoint", "ticketing-admin", `${plan.image}:${SERVER.version}`],
     [...grow, SERVER.imageData],
   ];
