@@ -60,13 +60,8 @@ def faults_of(package: Path) -> Iterator[str]:
 
 
 def take_a_lock(recipe: Recipe, way: str, url: str) -> None:
-    git_url = recipe.source.as_uri()
     environment = quickstart.user_environment(
-        **recipe.variables(),
-        TICKETING_URL=url,
-        GIT_URL=git_url,
-        GIT_ALLOW_PROTOCOL="file",
-        LINE=recipe.from_git.replace(REPOSITORY, git_url),
+        **recipe.variables(), TICKETING_URL=url, GIT_URL=recipe.source.as_uri()
     )
     with tempfile.TemporaryDirectory() as folder:
         (project := Path(folder, "first-lock")).mkdir()

@@ -1,4 +1,4 @@
-"""Runs a README's quickstart in an empty directory, as a new user would.
+"""Runs a README's quickstart in a fresh clone, as a new user would.
 
 The quickstart is everything up to the first `text` block, which shows the expected output. `sh`
 blocks contain commands. Any other block is saved as a file if the text above it says "Save …
@@ -26,8 +26,7 @@ from pathlib import Path
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import free_ports
 
-from tools.environments import ROOT
-from tools.release.source import REPOSITORY, snapshot_to
+from tools.release.source import snapshot_to
 
 SERVERS = ("ticketing-server", "nox -s serve")
 """Commands that start a server.
@@ -62,34 +61,23 @@ class Quickstart:
 
 
 @cache
-def _repository_of(clone: Path) -> Path:
+def _snapshot() -> Path:
+    """Return a git repository that holds the working tree, until this process ends."""
     folder = Path(tempfile.mkdtemp(prefix="ticketing-repository-"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    snapshot_to(folder / "ticketing", clone)
+    snapshot_to(folder / "ticketing")
     return folder / "ticketing"
 
 
-def local_repository(clone: Path = ROOT) -> Path:
-    """Return a git repository that holds the working tree of `clone`, until this process ends."""
-    return _repository_of(clone)
+def fresh_clone(parent: Path) -> Path:
+    """Clone the working tree into `parent`, under a name that no page can rely on."""
+    clone = parent / "my-clone"
+    subprocess.run(["git", "clone", "--quiet", _snapshot(), clone], check=True)
+    return clone
 
 
-def with_local_address(text: str, clone: Path = ROOT) -> str:
-    """Replace the repository's address, so that commands install the working tree of `clone`."""
-    if REPOSITORY not in text:
-        return text
-    url = local_repository(clone).as_uri()
-    # In a requirement of the form `NAME @ URL`, older versions of pip want a host.
-    text = text.replace(f" @ git+{REPOSITORY}", f" @ git+{url.replace('//', '//localhost', 1)}")
-    return text.replace(REPOSITORY, url)
-
-
-def read_quickstart(page: str, clone: Path) -> Quickstart:
-    """Extract a page's quickstart, whose commands then install the working tree of `clone`.
-
-    Raises BadPage if the page has no quickstart.
-    """
-    page = with_local_address(page, clone)
+def read_quickstart(page: str) -> Quickstart:
+    """Extract a page's quickstart. Raises BadPage if the page has none."""
     scripts, program, end = [""], "", 0
     for block in _BLOCK.finditer(page):
         kind, text = block.groups()
@@ -134,6 +122,24 @@ def user_environment(**more: str) -> dict[str, str]:
     environment["PIP_REQUIRE_VIRTUALENV"] = "1"
     environment["GIT_ALLOW_PROTOCOL"] = "file"
     return environment | more
+
+
+def new_user(home: Path, **more: str) -> dict[str, str]:
+    """Create an empty home directory, and return the environment of a user who has only that."""
+    home.mkdir()
+    environment = {
+        name: value
+        for name, value in user_environment().items()
+        if not name.startswith(("XDG_", "CARGO_", "UV_", "GOPATH", "GOMODCACHE", "GIT_CONFIG"))
+    }
+    # The installed toolchains stay, even if rustup keeps them in the real home.
+    environment.setdefault("RUSTUP_HOME", str(Path.home() / ".rustup"))
+    # Java ignores HOME.
+    environment["MAVEN_OPTS"] = f"-Duser.home={home} -XX:TieredStopAtLevel=1"
+    # Optimising takes most of a build's time. `./nox -s packages` tries the optimised programs.
+    environment["CARGO_PROFILE_RELEASE_OPT_LEVEL"] = "0"
+    environment["CARGO_PROFILE_RELEASE_LTO"] = "off"
+    return environment | {"HOME": str(home)} | more
 
 
 def run(terminals: Sequence[str], folder: Path, environment: Mapping[str, str]) -> str:

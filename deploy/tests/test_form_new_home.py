@@ -1,4 +1,4 @@
-"""Pastes the Deploy page's steps in a new home directory, from the installation to a first lock."""
+"""Pastes the Deploy page's steps in a fresh clone and an empty home, up to a first lock."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from cryptography import x509
 from form import Form, Pasted, shell
 from ticketing_server.testing import free_ports
 
-from tools.quickstart import local_repository, user_environment
-from tools.release.source import REPOSITORY
+from tools.quickstart import fresh_clone, new_user
 
 pytestmark = pytest.mark.slow
 EVERY_SYSTEM_HAS = ("sh", "cat", "cp", "ln", "mkdir", "uname")
@@ -28,26 +27,25 @@ C_COMPILER = ("cc", "ar", "as", "ld")
 @dataclass
 class Home:
     folder: Path
+    """The terminal's current folder."""
     environment: dict[str, str]
 
     def paste(self, script: str) -> str:
         return shell(script, self.folder, self.environment, patience=15)
 
+    def install(self, script: str) -> None:
+        """Paste the first step, and stay in the folder that it moves to."""
+        self.folder = Path(self.paste(f"{script.rstrip()} && pwd").splitlines()[-1])
+
 
 def new_home(folder: Path, *names: str, **programs: Path) -> Home:
-    """Return a home whose PATH has only git, these programs and a few that every system has."""
+    """Return a home whose PATH has only these programs and a few that every system has."""
     (path := folder / "path").mkdir()
-    for name in ("git", *EVERY_SYSTEM_HAS, *names):
+    for name in (*EVERY_SYSTEM_HAS, *names):
         (path / name).symlink_to(shutil.which(name) or pytest.skip(f"{name} is missing"))
     for name, program in programs.items():
         (path / name).symlink_to(program)
-    (home := folder / "home").mkdir()
-    environment = user_environment(HOME=str(home), PATH=str(path))
-    for name in ("CARGO_HOME", "CARGO_TARGET_DIR", "XDG_CONFIG_HOME", "GIT_CONFIG_GLOBAL"):
-        environment.pop(name, None)
-    stand_in = f'[url "{local_repository().as_uri()}"]\ninsteadOf = {REPOSITORY}\n'
-    (home / ".gitconfig").write_text(stand_in)
-    return Home(home, environment)
+    return Home(fresh_clone(folder), new_user(folder / "home", PATH=str(path)))
 
 
 @pytest.fixture
@@ -74,7 +72,7 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
     if has_admin:
         ports = {f"admin_{slot}": str(port) for slot, port in enumerate(free_ports(size))}
         blocks = form.fill(**ports)
-    home.paste(blocks["install"])
+    home.install(blocks["install"])
     home.paste(blocks["secrets"])
     servers = [
         Pasted(host, host, [blocks[f"command-{slot}"]], home.environment, {}, home.folder / host)
@@ -94,7 +92,7 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
     return checked
 
 
-def test_the_defaults_need_only_python_and_git(form: Form, with_python: Home) -> None:
+def test_the_defaults_need_only_python(form: Form, with_python: Home) -> None:
     assert "took and released" in follow(form, with_python, 1)
 
 
@@ -105,21 +103,38 @@ def test_three_nodes_with_teams_and_client_certificates(form: Form, with_python:
     assert checked.count("follower") == 2
 
 
-def test_ticketingd_needs_only_cargo_and_git(form: Form, with_cargo: Home) -> None:
+def test_ticketingd_needs_only_cargo(form: Form, with_cargo: Home) -> None:
     form.fill(mode="memory", teams="billing", client_ca=True)
     assert follow(form, with_cargo, 1, has_admin=False) == "ready\n"
 
 
 def test_the_unit_starts_the_program_that_was_installed(form: Form, with_python: Home) -> None:
+    root = with_python.environment["HOME"]
+
     def below_home(text: str) -> str:
-        return re.sub(r"(?=/opt/|/usr/local/bin)", str(with_python.folder), text)
+        return re.sub(r"(?=/opt/|/usr/local/bin)", root, text)
 
     blocks = form.fill(platform="systemd")
-    (with_python.folder / "usr/local/bin").mkdir(parents=True)
-    with_python.paste(below_home(blocks["install"] + blocks["secrets"]))
+    Path(root, "usr/local/bin").mkdir(parents=True)
+    with_python.install(below_home(blocks["install"]))
+    with_python.paste(below_home(blocks["secrets"]))
     (program,) = re.findall(r"(?m)^ExecStart=(.*)", blocks["unit"])
     flags = "--listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --admin-secret-file secrets/secret"
     with_python.paste(below_home(f"{program} --check --data-dir data {flags}"))
+
+
+def test_the_first_step_keeps_an_earlier_folder(form: Form, tmp_path: Path) -> None:
+    move = form.fill()["install"].partition("python3")[0]
+
+    def ends_in(folder: Path) -> str:
+        return shell(f"{move}pwd || echo failed", folder).splitlines()[-1]
+
+    (clone := tmp_path / "a clone").joinpath("server/engine").mkdir(parents=True)
+    (earlier := tmp_path / "earlier").joinpath("ticketing/server").mkdir(parents=True)
+    setup = tmp_path / "ticketing-setup"
+    assert ends_in(earlier) == str(earlier)
+    assert ends_in(clone / "server") == "failed"
+    assert [ends_in(folder) for folder in (clone, setup / "ticketing", setup)] == [str(setup)] * 3
 
 
 def test_new_hosts_get_a_new_certificate_or_an_error(form: Form, tmp_path: Path) -> None:

@@ -1,8 +1,9 @@
 // Writes the steps that every platform shares: the installation and the secrets before the start, and the checks after it.
 "use strict";
 
-const REPOSITORY = "https://github.com/ticketing-project/ticketing";
-/** The folder of the repository's clone. */
+/** The folder next to the clone in which the steps run, so that secrets and data stay out of the clone. */
+const SETUP = "ticketing-setup";
+/** The link to the clone in that folder. */
 const CLONE = "ticketing";
 
 /**
@@ -27,7 +28,15 @@ function chained(commands) {
  * @returns {Step}
  */
 function installStep(plan) {
-  const commands = [[`{ test -d ${CLONE} || git clone ${REPOSITORY} ${CLONE}; }`]];
+  // A folder from an earlier run has the secrets and the data, so the commands stay in it.
+  const commands = [
+    [
+      `if ! test -d ${CLONE}/server; then`,
+      `  { test -d server/engine || ! echo 'Run this in the root of the clone.'; } &&`,
+      `  mkdir -p ../${SETUP} && ln -sfn "$(pwd -P)" ../${SETUP}/${CLONE} && cd -P ../${SETUP}`,
+      "fi",
+    ],
+  ];
   if (plan.isDaemon) {
     commands.push([`cargo install --locked --root ${plan.prefix} --path ${CLONE}/server/engine/ticketingd`]);
   } else {
@@ -41,15 +50,15 @@ function installStep(plan) {
       commands.push([`ln -sf -t ${SERVER.programDirectory} \\`, `  ${programs.map((name) => installed(plan, name)).join(" ")}`]);
     }
   }
-  const needs = plan.isDaemon
-    ? "Git, Rust 1.85 or newer and a C compiler"
-    : "Git and Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)";
+  const needs = plan.isDaemon ? "Rust 1.85 or newer and a C compiler" : "Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)";
   const isRoot = plan.platform === "systemd" && !plan.isDaemon;
   const machines = plan.isLocal || plan.isContainer ? "" : plan.isCluster ? " on each machine" : " on the server's machine";
   return {
     title: "Install",
     text:
-      `You need Linux, ${needs}. Run this${isRoot ? " as root" : ""}${machines}, and run all later steps in the same folder.` +
+      `You need Linux, a clone of the repository, and ${needs}. Run this${isRoot ? " as root" : ""} in the root of the clone${machines}.` +
+      ` It moves to the folder ${SETUP} next to the clone. Run all later steps there, also in new terminals.` +
+      " If you already have a folder from these steps, run this in that folder instead." +
       (isRoot ? " Use the system's Python, because the service can't read home folders." : ""),
     blocks: [{ id: "install", name: "Install commands", lines: chained(commands) }],
   };

@@ -1,7 +1,7 @@
-"""Tests that no page or message tells users to install the project's packages from a registry.
+"""Tests that no page or message tells users to install the project's packages from elsewhere.
 
-The packages aren't published, so anyone could register their names. Only a package's own page, as
-it is built for its registry, may name that registry.
+Neither the repository nor the packages are published, so anyone could register their names. Only a
+package's own page, as it is built for its registry, may name that registry.
 """
 
 from __future__ import annotations
@@ -11,14 +11,23 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tools.release.source import FROM_REGISTRY, with_registry_install
+from tools.release.recipes import IMAGES
+from tools.release.source import FROM_REGISTRY, REPOSITORY, with_registry_install
 
 ROOT = Path(__file__).resolve().parents[2]
 FROM_A_REGISTRY = re.compile(
     r"(?:(?:pipx?|npm|gem|cargo) install|(?:cargo|bundle) add|dotnet add package)(?: -[\w-]+)*"
     r"""\s+['"]?ticketing[\w.-]*+(?:\[[\w,]*\])?+(?!/| @ )|server\[[\w,]*native""",
     re.IGNORECASE,
+)
+ADDRESS = re.escape(REPOSITORY.removeprefix("https://"))
+FROM_THE_ADDRESS = re.compile(
+    rf"(?<!runbook_url: )https?://{ADDRESS}|git@{ADDRESS.replace('/', ':', 1)}"
+    rf"|\bgo (?:get|install|run)\b.*{ADDRESS}|{re.escape(IMAGES)}"
+    # Without a registry in its name, an image comes from Docker Hub.
+    r"|docker (?:pull|run)(?!.*--pull never).* ticketing(?:-server|d):"
 )
 
 
@@ -37,12 +46,36 @@ def test_names_are_told_from_paths(command: str, is_found: bool) -> None:
     assert bool(FROM_A_REGISTRY.search(command)) == is_found
 
 
-def test_nothing_installs_an_unpublished_name() -> None:
-    patterns = ["*.md", "server/src/*.py", "clients/python/src/*.py", "deploy/*", ":!*/tests/*"]
-    listed = subprocess.check_output(["git", "ls-files", "--", *patterns], cwd=ROOT, text=True)
-    texts = {name: (ROOT / name).read_text("utf-8") for name in listed.splitlines()}
+@pytest.mark.parametrize(
+    ("command", "is_found"),
+    [
+        (f"git clone {REPOSITORY}", True),
+        (f'pip install "git+{REPOSITORY}#subdirectory=server"', True),
+        (f"go get {REPOSITORY.removeprefix('https://')}/clients/go@main", True),
+        (f"image: {IMAGES}/ticketingd:1.2.3", True),
+        ("docker run --rm ticketing-server:1.2.3", True),
+        ("docker run --pull never ticketing-server:1.2.3", False),
+        (f"go mod edit -replace {REPOSITORY.removeprefix('https://')}/clients/go=../a", False),
+    ],
+)
+def test_fetching_is_told_from_naming(command: str, is_found: bool) -> None:
+    assert bool(FROM_THE_ADDRESS.search(command)) == is_found
+
+
+@pytest.mark.parametrize("pattern", [FROM_A_REGISTRY, FROM_THE_ADDRESS], ids=["name", "address"])
+def test_nothing_installs_what_is_unpublished(pattern: re.Pattern[str]) -> None:
+    pages = ["*.md", "docs/deploy/*", "deploy/*", "server/src/*.py", "clients/python/src/*.py"]
+    command = ["git", "ls-files", "--", *pages, ":!*/tests/*"]
+    listed = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    texts = {name: (ROOT / name).read_text("utf-8").replace("\\\n", "") for name in listed}
     assert "README.md" in texts
-    assert [name for name, text in texts.items() if FROM_A_REGISTRY.search(text)] == []
+    assert [name for name, text in texts.items() if pattern.search(text)] == []
+
+
+def test_compose_pulls_no_image() -> None:
+    files = [yaml.safe_load(path.read_text()) for path in ROOT.glob("deploy/compose*.yaml")]
+    named = [each for file in files for each in file["services"].values() if "image" in each]
+    assert {each.get("pull_policy") for each in named} == {"never"}
 
 
 @pytest.mark.parametrize("name", FROM_REGISTRY)
@@ -50,11 +83,11 @@ def test_a_packaged_page_installs_from_its_registry(name: str) -> None:
     page = with_registry_install((ROOT / name).read_text("utf-8"), name)
     install = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)[0]
     assert FROM_A_REGISTRY.search(install)
-    assert "git" not in install
+    assert "clone" not in page.partition(install)[0] + install
 
 
 def test_a_packaged_page_without_the_marks_is_refused() -> None:
-    with pytest.raises(SystemExit, match="from git"):
+    with pytest.raises(SystemExit, match="from the clone"):
         with_registry_install("# A page\n", "server/README.md")
 
 

@@ -82,11 +82,12 @@ def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     python, _in_a_container = blocks("server/README.md", "sh")
     (table,) = blocks("server/engine/README.md", "sh")
     (daemon,) = blocks("server/engine/ticketingd/README.md", "sh")
-    environment = quickstart.user_environment(CARGO_INSTALL_ROOT=str(tmp_path))
-    environment["PATH"] = f"{tmp_path / 'bin'}{os.pathsep}{environment['PATH']}"
+    clone = quickstart.fresh_clone(tmp_path)
+    environment = quickstart.new_user(home := tmp_path / "home")
+    environment["PATH"] = f"{home / '.cargo/bin'}{os.pathsep}{environment['PATH']}"
     compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native"
     for start in (python, compiled, daemon):
-        assert takes_a_lock(quickstart.with_local_address(start), tmp_path, environment)
+        assert takes_a_lock(start, clone, environment)
 
 
 @pytest.mark.slow

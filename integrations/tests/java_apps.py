@@ -12,7 +12,7 @@ from pathlib import Path
 from pair import toolchain
 
 from tools.environments import ROOT
-from tools.quickstart import with_local_address
+from tools.quickstart import fresh_clone
 
 JAVA = ROOT / "clients/java"
 # An application starts sooner with these, which matters if several share a core.
@@ -31,8 +31,7 @@ def _run(commands: str, folder: Path) -> None:
 @cache
 def _install(commands: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        (project := Path(folder, "project")).mkdir()
-        _run(with_local_address(commands), project)
+        _run(commands, fresh_clone(Path(folder)))
 
 
 def build(adapter: str, folder: Path, changes: Mapping[str, str] | None = None) -> list[str]:

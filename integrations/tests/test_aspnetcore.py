@@ -12,7 +12,7 @@ from pair import PATIENCE_S, Instance, check_pair, toolchain
 from ticketing_server.testing import ServerProcess
 
 from tools.environments import ROOT
-from tools.quickstart import with_local_address
+from tools.quickstart import fresh_clone
 
 CLIENT = ROOT / "clients/csharp"
 NAME = "Ticketing.AspNetCore.Example"
@@ -35,14 +35,13 @@ def test_the_page_is_enough_for_a_new_application(
     variables: Mapping[str, str], tmp_path: Path
 ) -> None:
     page = (CLIENT / "aspnetcore/README.md").read_text()
-    line = with_local_address(page.partition("```sh\n")[2].partition("```")[0])
-    (project := tmp_path / "project").mkdir()
+    project = tmp_path / "reports"
 
-    def run(script: str) -> None:
+    def run(script: str, folder: Path = project) -> None:
         given = {**os.environ, **variables}
-        subprocess.run(["bash", "-ec", script], cwd=project, env=given, check=True)
+        subprocess.run(["bash", "-ec", script], cwd=folder, env=given, check=True)
 
-    run(f"dotnet new web --no-restore --name App --output .\n{line}")
+    run(page.partition("```sh\n")[2].partition("```")[0], fresh_clone(tmp_path))
     sources = re.findall(r"```csharp\n(.*?)```", page, re.DOTALL)
     for name, source in zip(("Program.cs", "Report.cs"), sources, strict=True):
         (project / name).write_text(source)

@@ -63,11 +63,8 @@ def variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[
         pytest.skip("Rails, Sidekiq or Redis is missing; ./nox -s toolchains installs them")
     monkeypatch.chdir(shutil.copytree(APPLICATION, tmp_path / "application"))
     rails = 'gem "railties", require: false\ngem "activejob", require: false\n'
-    # The Ruby client's quickstart installs from git with the same line.
-    from_git = GEMS.splitlines()[-1]
-    assert f"\n{from_git}\n" in (ROOT / "clients/ruby/README.md").read_text()
-    from_here = f'gem "ticketing-client", path: "{ROOT}/clients/ruby"'
-    Path("Gemfile").write_text(rails + GEMS.replace(from_git, from_here))
+    (tmp_path / "ticketing").symlink_to(ROOT)
+    Path("Gemfile").write_text(rails + GEMS)
     subprocess.run(["bundle", "install", "--local"], check=True)
     (port,) = free_ports(1)
     url = f"redis://127.0.0.1:{port}"

@@ -1,4 +1,4 @@
-"""Follows the gocron page in an empty folder, and runs its program through the ticks scenario."""
+"""Follows the gocron page in a fresh clone, and runs its program through the ticks scenario."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from ticketing_server.testing import ServerProcess
 from ticks import Schedule, check_ticks
 
 from tools.environments import ROOT
-from tools.quickstart import with_local_address
+from tools.quickstart import fresh_clone
 
 PAGE = ROOT / "clients/go/gocronlock/README.md"
 SCHEDULE = Schedule(period_s=10, hold_s=5, lease_s=30)
@@ -30,14 +30,15 @@ def build(folder: Path, kind: str, job: str) -> Path:
         for old, new in re.findall(r"^-(.*\n)((?:\+.*\n)+)", blocks("diff")[0], re.MULTILINE):
             assert old in program
             program = program.replace(old, re.sub(r"(?m)^\+", "", new))
-    folder.mkdir()
-    (folder / "main.go").write_text(program)
-    (folder / "invoices.go").write_text(job)
-    script = with_local_address("".join(blocks("sh")))
-    script = script.replace("go run .", "go build .")  # `go run` doesn't pass SIGTERM on.
+    install, *rest = blocks("sh")
     variables = {**os.environ, **toolchain("go")}
-    subprocess.run(["sh", "-ec", script], cwd=folder, env=variables, check=True)
-    return folder / "billing"
+    subprocess.run(["sh", "-ec", install], cwd=fresh_clone(folder), env=variables, check=True)
+    project = folder / "billing"
+    (project / "main.go").write_text(program)
+    (project / "invoices.go").write_text(job)
+    script = "".join(rest).replace("go run .", "go build .")  # `go run` doesn't pass SIGTERM on.
+    subprocess.run(["sh", "-ec", script], cwd=project, env=variables, check=True)
+    return project / "billing"
 
 
 def test_the_page_is_enough_for_a_new_application(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from pair import toolchain
 from ticks import Schedule, check_ticks
 
 from tools.environments import ROOT
-from tools.quickstart import with_local_address
+from tools.quickstart import fresh_clone
 
 # The pages' durations, divided by 5.
 SCALED = {'"0 * * * * *"': '"*/12 * * * * *"', "20_000": "4_000", "120_000": "24_000"}
@@ -65,9 +65,8 @@ def project(tmp_path: Path) -> Path:
     """An empty folder in which the client was installed as its README says."""
     readme = (ROOT / "clients/js/README.md").read_text("utf-8")
     script = _BLOCK.findall(readme.partition("## Install")[2])[0][2]
-    (folder := tmp_path / "project").mkdir()
-    shell(with_local_address(script), folder)
-    return folder
+    shell(script, fresh_clone(tmp_path))
+    return tmp_path / "first-lock-js"
 
 
 def check(command: list[str], project: Path, schedule: Schedule) -> None:

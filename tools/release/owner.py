@@ -1,6 +1,6 @@
 """Shows or changes the repository's owner on GitHub. It needs only the standard library.
 
-The owner is part of every link and install line, of the Go module's path, of the Maven group and
+The owner is part of every link, of the Go module's path, of the Maven group and
 of the images' names. The Java package keeps its name, because no registry ties it to the owner.
 """
 

@@ -30,8 +30,6 @@ class Recipe:
     published: str = ""
     install: Mapping[str, str] = field(default_factory=dict)
     run: str = ""
-    readme: str = ""
-    from_git: str = ""
 
     @property
     def source(self) -> Path:

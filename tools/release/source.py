@@ -13,9 +13,9 @@ from tools.environments import ROOT
 from tools.release.version import current, tracked
 
 REPOSITORY = "https://github.com/ticketing-project/ticketing"
-"""The repository's address.
+"""The address at which a release will be published. No page may install from it.
 
-Pages and manifests spell it out, so that they also work unbuilt. `./nox -s owner` changes them all.
+Manifests spell it out, so that they also work unbuilt. `./nox -s owner` changes them all.
 """
 FROM_REGISTRY = {
     "server/README.md": """\
@@ -77,7 +77,7 @@ dotnet add package Ticketing.Client
 ```
 """,
     "clients/csharp/aspnetcore/README.md": """\
-In the project's folder, run:
+In the folder of a project from `dotnet new web`, run:
 
 ```sh
 dotnet add package Ticketing.AspNetCore
@@ -85,7 +85,7 @@ dotnet add package Ticketing.AspNetCore
 """,
 }
 """Maps each README that a registry shows to the steps for installing from that registry."""
-_FROM_GIT = re.compile(r"^<!-- from git -->\n.*?^<!-- end of from git -->\n", re.DOTALL | re.M)
+_FROM_CLONE = re.compile(r"(?ms)^<!-- from the clone -->\n.*?^<!-- end of from the clone -->\n")
 _PACKAGED = re.compile(r"(clients/.+|server|server/.+)/(README|CHANGELOG)\.md")
 _CODE_OR_LINK = re.compile(
     r"^ *```.*?^ *```|`[^`\n]*`"
@@ -115,12 +115,12 @@ def with_absolute_links(page: str, name: str, tag: str) -> str:
 
 
 def with_registry_install(page: str, name: str) -> str:
-    """Replace the page's steps for installing from git with those for its package's registry."""
+    """Replace the page's steps for installing from the clone with those for its registry."""
     if name not in FROM_REGISTRY:
         return page
-    page, count = _FROM_GIT.subn(lambda _: FROM_REGISTRY[name], page)
+    page, count = _FROM_CLONE.subn(lambda _: FROM_REGISTRY[name], page)
     if count != 1:
-        raise SystemExit(f"{name} needs one part between `from git` and `end of from git` comments")
+        raise SystemExit(f"{name} needs one part between the `from the clone` comments")
     return page
 
 

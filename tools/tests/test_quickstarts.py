@@ -1,4 +1,4 @@
-"""Runs the READMEs' quickstart commands in an empty folder, as a new user would."""
+"""Follows the READMEs' quickstarts word for word, in a fresh clone and an empty home."""
 
 from __future__ import annotations
 
@@ -17,14 +17,13 @@ from ticketing_server.testing import ServerProcess
 from tools.quickstart import (
     BadPage,
     CommandFailed,
-    local_repository,
+    fresh_clone,
     matches,
+    new_user,
     read_quickstart,
     run,
     user_environment,
-    with_local_address,
 )
-from tools.release.source import REPOSITORY
 from tools.site.markdown import section
 
 LANGUAGES = load_languages()
@@ -62,7 +61,7 @@ two 7
 
 def test_a_page_becomes_commands_and_files(folder: Path) -> None:
     (folder / "src").mkdir()
-    quickstart = read_quickstart(PAGE, ROOT_DIR)
+    quickstart = read_quickstart(PAGE)
     printed = run(quickstart.terminals, folder, user_environment())
     assert printed == "one\ntwo 2\n"
     assert matches(quickstart.expected, printed)
@@ -73,17 +72,15 @@ def test_a_page_becomes_commands_and_files(folder: Path) -> None:
     assert run([quickstart.program], folder, user_environment()) == printed
 
 
-def test_the_working_tree_takes_the_place_of_the_repository(folder: Path) -> None:
-    (folder / "src").mkdir()
-    page = PAGE.replace("echo one", f"git clone --quiet {REPOSITORY}; cat ticketing/README.md")
-    printed = run(read_quickstart(page, ROOT_DIR).terminals, folder, user_environment())
-    assert printed.startswith((ROOT_DIR / "README.md").read_text("utf-8"))
+def test_a_new_user_has_the_working_tree_and_an_empty_home(clone: Path, home: Path) -> None:
+    printed = run(["ls -A ~; git status --short; cat README.md"], clone, new_user(home))
+    assert printed == (ROOT_DIR / "README.md").read_text("utf-8")
 
 
 def test_a_command_that_fails_fails_the_quickstart(folder: Path) -> None:
     page = PAGE.replace("echo one", "false; echo one")
     with pytest.raises(CommandFailed, match="exit code 1"):
-        run(read_quickstart(page, ROOT_DIR).terminals, folder, user_environment())
+        run(read_quickstart(page).terminals, folder, user_environment())
 
 
 @pytest.mark.parametrize(
@@ -91,7 +88,7 @@ def test_a_command_that_fails_fails_the_quickstart(folder: Path) -> None:
 )
 def test_a_page_without_a_quickstart_is_refused(page: str) -> None:
     with pytest.raises(BadPage):
-        read_quickstart(page, ROOT_DIR)
+        read_quickstart(page)
 
 
 @pytest.fixture
@@ -102,33 +99,33 @@ def folder(tmp_path: Path) -> Path:
     return project
 
 
-def go_variables(folder: Path) -> dict[str, str]:
-    """Return variables that make Go fetch our module from the working tree, into a new cache."""
-    return {
-        "GOPRIVATE": REPOSITORY.removeprefix("https://").rpartition("/")[0],
-        "GOMODCACHE": str(folder.with_name("modules")),
-        "GOFLAGS": "-modcacherw",
-        "GIT_CONFIG_COUNT": "1",
-        "GIT_CONFIG_KEY_0": f"url.{local_repository(ROOT_DIR).as_uri()}.insteadOf",
-        "GIT_CONFIG_VALUE_0": REPOSITORY,
-    }
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    return fresh_clone(tmp_path)
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    return tmp_path / "home"
 
 
 @pytest.mark.parametrize("name", LANGUAGES)
-def test_the_quickstart_of_a_language(name: str, folder: Path) -> None:
+def test_the_quickstart_of_a_language(name: str, clone: Path, home: Path) -> None:
     language = LANGUAGES[name]
     assert language.quickstart, f"adapters.toml names no quickstart for {name}"
     if reason := language.missing_toolchain():
         pytest.skip(reason)
     page = (ROOT_DIR / language.quickstart).read_text("utf-8")
-    quickstart = read_quickstart(page, ROOT_DIR)
+    quickstart = read_quickstart(page)
     as_before = f"```sh\n{quickstart.program}```\n```text\nI hold printers with token 1\n```\n"
-    semaphore = read_quickstart(section(page, "Semaphores") + as_before, ROOT_DIR)
-    environment = user_environment(**go_variables(folder))
+    semaphore = read_quickstart(section(page, "Semaphores") + as_before)
+    # The Go client has no dependencies, so Go has no reason to ask for the module's path.
+    environment = new_user(home, GOPROXY="off")
     with ServerProcess() as server, ticketing.sync.connect(server.url) as client:
         environment["TICKETING_URL"] = server.url
-        printed = run(quickstart.terminals, folder, environment)
+        printed = run(quickstart.terminals, clone, environment)
         assert matches(quickstart.expected, printed), printed
+        (folder,) = clone.parent.glob("first-lock-*")
         # The program gets the key only if it allows three holders.
         with client.acquire("printers", limit=3), client.acquire("printers", limit=3):
             printed = run(semaphore.terminals, folder, environment)
@@ -139,42 +136,48 @@ def test_the_quickstart_of_a_language(name: str, folder: Path) -> None:
         run([quickstart.program], folder, environment)
 
 
-def test_the_quickstart_of_the_main_page(folder: Path) -> None:
-    uv = folder.with_name("uv")
+def commands_of_the_main_page() -> list[str]:
+    page = (ROOT_DIR / "README.md").read_text("utf-8")
+    return re.findall(r"```sh\n(.*?)```", section(page, "Try it"), re.DOTALL)
+
+
+def test_the_main_page_serves_and_tests(clone: Path, home: Path) -> None:
+    serve, tests, _with_uv, _program, command = commands_of_the_main_page()
+    quickstart = read_quickstart((ROOT_DIR / "README.md").read_text("utf-8"))
+    log = clone.with_suffix(".log")
+    as_printed = f"""
+        until grep -q 'try it' {log}; do sleep 0.1; done
+        eval "$(sed -n 's/^ *try it *//p' {log})"
+    """
+    environment = new_user(home)
+    printed = run([serve, as_printed + command + quickstart.terminals[-1]], clone, environment)
+    assert matches(f"I hold first-lock\nI hold it\n{quickstart.expected}", printed), printed
+    # One part shows that the tests install what they need. Every level runs the other parts.
+    tested = run([f"{tests.strip()} -- --only tests/spec"], clone, environment)
+    assert re.search(r"[1-9]\d* passed, 0 failed", tested), tested
+    for output in (log.read_text(), tested):
+        assert not re.search(r"(?i)\buv\b|not found|warning:|\[notice\]", output), output
+
+
+def test_the_main_page_serves_with_uv(clone: Path, home: Path) -> None:
+    uv = home.with_name("uv")
     pip = [sys.executable, "-m", "pip", "install", "--quiet", f"--target={uv}", "uv>=0.5,<1"]
     subprocess.run(pip, check=True)
-    environment = user_environment(
-        UV_CACHE_DIR=str(uv / "cache"),
-        UV_TOOL_DIR=str(uv / "tools"),
-        UV_TOOL_BIN_DIR=str(uv / "bin"),
-        UV_PYTHON_DOWNLOADS="never",
-    )
+    environment = new_user(home, UV_PYTHON_DOWNLOADS="never")
     environment["PATH"] = f"{uv / 'bin'}{os.pathsep}{environment['PATH']}"
-    page = (ROOT_DIR / "README.md").read_text("utf-8")
-    quickstart = read_quickstart(page, ROOT_DIR)
-    server, program = quickstart.terminals
-    command = re.findall(r"```sh\n(.*?)```", section(page, "Try it"), re.DOTALL)[-1]
-    printed = run(
-        [server, f"{program}echo ---\n{with_local_address(command)}"], folder, environment
-    )
-    assert matches(quickstart.expected, printed.partition("\n---\n")[0]), printed
-    assert printed.endswith("\nI hold it\n"), printed
+    (install,) = re.findall(r"`(uv tool install .*?)`", (clone / "README.md").read_text("utf-8"))
+    lock = f"{install}\n~/.local/bin/ticketing run orders/42 -- echo held"
+    assert run([commands_of_the_main_page()[2], lock], clone, environment).endswith("held\n")
 
 
-def test_a_clone_serves(folder: Path) -> None:
-    start = with_local_address(f"git clone {REPOSITORY}\ncd ticketing\n./nox -s serve")
-    lock = "ticketing/.nox/serve/bin/ticketing run orders/42 -- echo held"
-    assert run([start, lock], folder, user_environment()).endswith("held\n")
-
-
-def test_the_page_on_deploying_makes_a_cluster_for_two_languages(folder: Path) -> None:
+def test_the_page_on_deploying_makes_a_cluster_for_two_languages(clone: Path, home: Path) -> None:
     if reason := LANGUAGES["javascript"].missing_toolchain():
         pytest.skip(reason)
     # Use a random loopback address, because the documented ports may already be in use on
     # 127.0.0.1.
     address = f"127.{random.randint(1, 254)}.{random.randint(1, 254)}.1"
     page = (ROOT_DIR / "docs" / "deploying.md").read_text("utf-8").replace("127.0.0.1", address)
-    quickstart = read_quickstart(page, ROOT_DIR)
+    quickstart = read_quickstart(page)
     (script,) = quickstart.terminals
     # The documented commands leave the nodes running in the background, so kill them when the
     # script exits.
@@ -186,6 +189,6 @@ def test_the_page_on_deploying_makes_a_cluster_for_two_languages(folder: Path) -
     assert "`kill %1`" in page
     watch = f"until {is_shown}; do sleep 0.2; done\nkill %4 %5\nwait %4 %5 || true\n"
     steps = [script, queue + watch, again]
-    printed = run(["echo ---\n".join(steps)], folder, user_environment())
+    printed = run(["echo ---\n".join(steps)], clone, new_user(home))
     for part in (printed.partition("\n---\n")[0], printed.rpartition("\n---\n")[2]):
         assert matches(quickstart.expected, part), printed

@@ -88,11 +88,6 @@ def test_a_package_with_a_relative_link_or_without_its_url_fails(tmp_path: Path)
     assert url.endswith(f"doesn't name {REPOSITORY}")
 
 
-@pytest.mark.parametrize("name", [name for name in RECIPES if RECIPES[name].from_git])
-def test_the_readme_shows_the_line_that_installs_from_git(name: str) -> None:
-    assert RECIPES[name].from_git in (ROOT / RECIPES[name].readme).read_text("utf-8")
-
-
 def test_the_workflow_publishes_every_package() -> None:
     text = (ROOT / ".github/workflows/release.yml").read_text("utf-8")
     matrix = yaml.safe_load(text)["jobs"]["publish"]["strategy"]["matrix"]["include"]

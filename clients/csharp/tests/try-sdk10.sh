@@ -12,7 +12,7 @@ fi
 
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
-mkdir "$folder/bin" "$folder/ticketing" "$folder/project"
+mkdir "$folder/bin" "$folder/ticketing"
 printf '#!/bin/sh\nexec "%s" "$@"\n' "$sdk" > "$folder/bin/dotnet"
 chmod +x "$folder/bin/dotnet"
 export PATH="$folder/bin:$PATH" NUGET_PACKAGES="$folder/packages"
@@ -20,9 +20,10 @@ echo '<configuration><packageSources><clear /></packageSources></configuration>'
 tar -C "$root" --exclude=clients/csharp/build -cf - clients/csharp bench/clients/csharp spec | tar -C "$folder/ticketing" -xf -
 client="$folder/ticketing/clients/csharp"
 
-cd "$folder/project"
+cd "$folder/ticketing"
 # The copy above stands in for the clone.
-awk '/^```sh/ { on = 1; next } on && /^```/ { exit } on' "$client/README.md" | grep -v "^git clone " | sh -e
+awk '/^```sh/ { on = 1; next } on && /^```/ { exit } on' "$client/README.md" | sh -e
+cd ../first-lock-csharp
 cp "$client/examples/quickstart/Program.cs" .
 dotnet build -nologo -v quiet
 
