@@ -31,6 +31,7 @@ go run "testdata/released/$commit/main.go"
 go run "$released/examples/quickstart/main.go" | grep '^I hold orders/42'
 if [ -d "$released/gocronlock" ]; then
     cd "$client/gocronlock"
+    [ ! -d "testdata/released/$commit" ] || go run "testdata/released/$commit/main.go"
     go run "$released/gocronlock/examples/quickstart/main.go" | grep '^I hold orders/42'
     go build -o "$work/instance" "$released/gocronlock/examples/instance/main.go"
     for kind in locker elector; do

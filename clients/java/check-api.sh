@@ -53,14 +53,16 @@ path=$(jars "$new" :):$(cat "$work/libraries")
 find "$old/examples" "released/$commit" -name '*.java' >"$work/sources"
 javac -cp "$path" -d "$work/classes" @"$work/sources"
 java -XX:TieredStopAtLevel=1 -cp "$path" org.jetbrains.kotlin.cli.jvm.K2JVMCompiler -no-stdlib -no-reflect \
-    -jvm-target 17 -cp "$path" -d "$work/classes" "$old/kotlin/src/test/kotlin/Quickstart.kt" "released/$commit"/*.kt
+    -jvm-target 17 -cp "$path" -d "$work/classes" "$old/kotlin/src/test/kotlin/Quickstart.kt" \
+    $(find "released/$commit" -name '*.kt')
 until grep -qs '^pid=' "$work/ready"; do
     kill -0 "$server"
     sleep 0.1
 done
 TICKETING_URL=$(sed -n 's/^url=//p' "$work/ready")
 export TICKETING_URL
-programs="Main QuickstartKt Application CoroutinesKt"
+programs="Main QuickstartKt Application"
+[ ! -e "released/$commit/Coroutines.kt" ] || programs="$programs CoroutinesKt"
 [ ! -d "$old/examples/spring-boot" ] || programs="$programs example.Main"
 [ ! -e "released/$commit/Adapters.java" ] || programs="$programs Adapters"
 for program in $programs; do
