@@ -54,6 +54,8 @@ def test_released_nodes_keep_the_pause_of_a_new_cluster(cluster: ClusterProcesse
     assert not any("peer_bad_frame" in node.log for node in cluster.nodes)
 
 
+# Nodes of later releases know that they were replaced, and stop instead.
+@pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54"], indirect=True)
 def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     cluster: ClusterProcesses, old_program: list[str], tmp_path: Path
 ) -> None:

@@ -12,6 +12,7 @@ import pytest
 from format_values import FORMATS
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.storage.identity import read_identity
+from ticketing_server.storage.replaced import read_replaced
 from ticketing_server.storage.wal import read_log
 from ticketing_spec import codec as client_codec
 from ticketing_spec import load_spec
@@ -19,7 +20,14 @@ from ticketing_spec.formats import codec, log
 from ticketing_spec.formats.codec import Values
 
 FIXTURES = Path(__file__).parents[1] / "released" / "fixtures"
-TABLE_VERSIONS = {"cab426a": 1, "e7edcf54": 2}
+TABLE_VERSIONS = {"cab426a": 1, "e7edcf54": 2, "31feb5d3": 2}
+CLUSTER = ("./0", "./1", "./2")
+DIRECTORIES = [
+    *((commit, "durable", ".") for commit in TABLE_VERSIONS),
+    *((commit, "cluster", folder) for commit in TABLE_VERSIONS for folder in CLUSTER),
+    *(("31feb5d3", "paused", folder) for folder in CLUSTER),
+    ("31feb5d3", "recovered", "./0"),
+]
 SPEC = load_spec()
 
 
@@ -58,19 +66,21 @@ def limit_of(row: Values) -> int:
     return SPEC.constant("holder_limit_shared") if row.get("shared") else row.get("limit") or 1
 
 
-@pytest.mark.parametrize("commit", TABLE_VERSIONS)
-@pytest.mark.parametrize(
-    ("name", "folder"),
-    [("durable", "."), ("cluster", "./0"), ("cluster", "./1"), ("cluster", "./2")],
-)
-def test_a_directory_is_read_whole(commit: str, name: str, folder: str, tmp_path: Path) -> None:
+def files_in(commit: str, name: str, folder: str) -> dict[str, bytes]:
     files = {}
     with tarfile.open(FIXTURES / commit / f"{name}.tar.gz") as archive:
         for member in archive:
             parent, _, file = member.name.rpartition("/")
             if parent == folder and (opened := archive.extractfile(member)):
                 files[file] = opened.read()
-                (tmp_path / file).write_bytes(files[file])
+    return files
+
+
+@pytest.mark.parametrize(("commit", "name", "folder"), DIRECTORIES)
+def test_a_directory_is_read_whole(commit: str, name: str, folder: str, tmp_path: Path) -> None:
+    files = files_in(commit, name, folder)
+    for file, data in files.items():
+        (tmp_path / file).write_bytes(data)
 
     identity = whole("identity", files.pop("identity"))
     segment = log.decode_segment(FORMATS, files.pop("wal-000000000001"))
@@ -82,16 +92,27 @@ def test_a_directory_is_read_whole(commit: str, name: str, folder: str, tmp_path
     assert (len(data), crc32(data)) == (mark["file_bytes"], mark["file_crc"])
     assert whole("snapshot", data)["header"].items() <= mark.items()
     assert mark["cluster_id"] == identity["cluster_id"]
+    succession = None
+    if name == "recovered":
+        stored = whole("replaced", files.pop("replaced"))["succession"]
+        old = whole("identity", files_in(commit, "cluster", folder)["identity"])
+        assert stored["cluster_id"] == identity["cluster_id"]
+        assert [*stored["ousted"], *stored["pending"]] == [old["cluster_id"]]
+        succession = values.succession(stored)
     assert files in ({}, {"lock": b""})
 
     listed = expected(commit, name)
     keys = {key_of(key) for it in listed["tickets"] + listed["waiters"] for key in it["keys"]}
-    assert b"only in the log" in keys
+    if name == "recovered":
+        # A recovery moves the earlier requests into the snapshot.
+        keys &= {b"after the recovery"}
+    assert keys & {b"only in the log", b"after the recovery", b"during the pause"}
     assert keys <= requested_keys(records)
 
     directory = RealDirectory(tmp_path)
     try:
         assert read_identity(directory) == values.identity(identity)
+        assert read_replaced(directory) == succession
         assert read_log(directory, identity["log_id"]).replay == values.replay([segment])
     finally:
         directory.close()

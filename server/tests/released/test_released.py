@@ -7,7 +7,7 @@ import socket
 import subprocess
 import tarfile
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -28,9 +28,11 @@ from ticketing_server.testing import (
 )
 from write_fixtures import (
     FIXTURES,
+    PAUSE_S,
     SECRETS,
     SETTINGS,
     WITHOUT_SHARING,
+    WITHOUT_SUCCESSION,
     access_settings,
     contents,
     secret_of,
@@ -41,6 +43,7 @@ from tools.released import COMMITS
 EXPECTED = {
     commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in COMMITS
 }
+WITH_SUCCESSION = [commit for commit in COMMITS if commit not in WITHOUT_SUCCESSION]
 
 
 @pytest.fixture(params=COMMITS)
@@ -108,6 +111,33 @@ def test_the_directories_of_a_cluster_open(
         expect(commit, "cluster", cluster.url, lambda: cluster.nodes[cluster.leader()])
     finally:
         cluster.close()
+
+
+@pytest.mark.parametrize("commit", WITH_SUCCESSION)
+def test_a_recovered_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+    unpack(commit, "recovered", tmp_path, 1)
+    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+        node = cluster.nodes[0]
+        node.start()
+        expect(commit, "recovered", node.url, lambda: node)
+
+
+@pytest.mark.parametrize("commit", WITH_SUCCESSION)
+def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "paused", tmp_path, 3)
+    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+        cluster.start()
+        with ticketing.sync.connect(
+            cluster.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
+        ) as client:
+            assert client.try_acquire("a new key") is None
+        leader = cluster.nodes[cluster.leader()]
+        assert contents(leader, commit) == EXPECTED[commit]["paused"]
+        paused = json.loads(leader.get("/status"))["grants_paused"]
+        assert paused["reason"] == "restart_grace"
+        assert PAUSE_S / 2 < paused["left_s"] <= PAUSE_S
 
 
 def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ from ticketing_server.testing import ClusterProcesses
 from tools import released
 
 LEASE_S = 3_600
-PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5}
+PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5}
 
 
 class Nodes(ClusterProcesses):

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -18,7 +19,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +32,9 @@ SETTINGS = {"admin_listen": "127.0.0.1:0", "reattach_grace": "1d", "engine": "py
 LEASE_S = 12 * 3_600
 WITHOUT_SHARING = "cab426a"
 """The release that has neither shared tickets nor restricted secrets."""
+WITHOUT_SUCCESSION = (WITHOUT_SHARING, "e7edcf54")
+"""The releases that neither record a recovery in `replaced` nor found a cluster with a pause."""
+PAUSE_S = 6 * 3_600
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
 
 
@@ -130,6 +134,36 @@ def fill(commit: str, url: str, nodes: Sequence[ServerProcess], backup: Path) ->
     return {"stored": stored, "backup": in_backup}
 
 
+def recover(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> dict[str, Any]:
+    """Recover a copy of slot 0 of the cluster in `old`, and let it grant a key."""
+    shutil.copytree(old / "0", folder / "0")
+    words = ["recover", "--data-dir", str(folder / "0"), "--restart-grace", "0", "--yes"]
+    subprocess.run([sys.executable, "-m", "ticketing_server.admin", *words], check=True)
+    with closing(ClusterProcesses(folder, **settings)) as cluster:
+        node = cluster.nodes[0]
+        node.start()
+        holder = ticketing.sync.connect(node.url, secret=secret_of(commit), name="holder")
+        ticket = holder.acquire("after the recovery", lease=LEASE_S)
+        stored = contents(node, commit) | {"last_token": ticket.token}
+        node.kill()
+    return stored
+
+
+def pause(commit: str, folder: Path, settings: dict[str, Any]) -> dict[str, Any]:
+    """Found a cluster with a pause, and let a client wait for a free key."""
+    folder.mkdir()
+    with closing(ClusterProcesses(folder, restart_grace=f"{PAUSE_S}s", **settings)) as cluster:
+        cluster.start()
+        leader = cluster.nodes[cluster.leader(unanimous=True)]
+        waiter = ticketing.sync.connect(cluster.url, secret=secret_of(commit), name="waiter")
+        threading.Thread(target=waiter.acquire, args=("during the pause",), daemon=True).start()
+        while not (stored := contents(leader, commit))["waiters"]:
+            time.sleep(0.05)
+        for node in cluster.nodes:
+            node.kill()
+    return stored
+
+
 def pack(folder: Path, into: Path) -> None:
     """Archive a folder, because Git keeps neither permissions nor sparse files."""
 
@@ -162,6 +196,11 @@ def main(commit: str, work: Path) -> None:
     pack(work / "cluster", fixtures)
     (fixtures / "backup").write_bytes((work / "backup").read_bytes())
     expected |= {"cluster": filled["stored"], "backup": filled["backup"]}
+    if commit not in WITHOUT_SUCCESSION:
+        expected["recovered"] = recover(commit, work / "cluster", work / "recovered", settings)
+        expected["paused"] = pause(commit, work / "paused", settings)
+        pack(work / "recovered", fixtures)
+        pack(work / "paused", fixtures)
     (fixtures / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
 
 
