@@ -1,15 +1,24 @@
 //! What must hold for any input. The fuzz targets and `tests/hostile.rs` share these checks.
 
+use std::time::Duration;
+
 use ring::hmac;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use ticketing_table::constants_gen::*;
 use ticketingd::dispatcher::{Dispatcher, State};
 use ticketingd::log::{Level, Log};
 use ticketingd::settings::secrets::Secret;
 use ticketingd::settings::sources::Given;
+use ticketingd::settings::tls::certificate::Certificate;
+use ticketingd::settings::tls::clients::Clients;
+use ticketingd::settings::tls::{explain, pem};
 use ticketingd::settings::Settings;
 
 const SECRET: &[u8] = b"the secret of the fuzzer";
 const MAC: std::ops::Range<usize> = 32..64;
+/// Stands between the certificates in an input. `tests/fuzz_seeds.py` uses it too.
+pub const NEXT: &[u8] = b"NEXT";
 
 /// Send bytes on a new connection, and return whether the server welcomed it.
 ///
@@ -58,5 +67,40 @@ pub fn http(data: &[u8]) -> bool {
         return false;
     };
     assert_eq!(ticketingd::http::parse(&[data, b"more"].concat()).map(|it| it.page), Some(request.page));
+    true
+}
+
+/// Judge a client's certificates, and return whether the client is admitted.
+///
+/// The first byte is the number of certificates in the CA file. Those follow, and then the client's, all in
+/// DER format and separated by `NEXT`. A fuzzer can't forge a signature, so it reaches the rules for CAs by
+/// changing the CA file. The input is also read as a PEM file.
+pub fn certificates(input: &[u8]) -> bool {
+    assert!(pem::certificates(input).map_or(true, |found| !found.is_empty()));
+    _ = pem::key(input);
+    let Some((&count, mut rest)) = input.split_first() else { return false };
+    let mut parts = Vec::new();
+    while let Some(end) = rest.windows(NEXT.len()).position(|it| it == NEXT) {
+        parts.push(CertificateDer::from(&rest[..end]));
+        rest = &rest[end + NEXT.len()..];
+    }
+    parts.push(rest.into());
+    let Some((file, [client, sent @ ..])) = parts.split_at_checked(count.into()) else { return false };
+    let trusted = Vec::from_iter(file.iter().filter_map(|it| Certificate::parse_trusted(it)));
+    let parsed = Certificate::parse(client);
+    let start = trusted.iter().take(1).chain(&parsed).map(|it| it.not_before).max();
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(start.unwrap_or(0) + 3_600));
+    #[allow(deprecated)]
+    let clients = Clients::new(trusted, rustls::crypto::ring::default_provider().signature_verification_algorithms);
+    if let Err(error) = clients.verify_client_cert(client, sent, now) {
+        assert!(!explain(&error).contains(char::is_control), "the reason would break a line of the log");
+        return false;
+    }
+    assert!(parsed.is_some_and(|it| (it.not_before..=it.not_after).contains(&now.as_secs())));
+    let mut forged = client.to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    let is_forged_listed = file.iter().any(|it| it.starts_with(&forged));
+    let is_forged_admitted = clients.verify_client_cert(&forged.into(), sent, now).is_ok();
+    assert!(is_forged_listed || !is_forged_admitted, "the signature wasn't checked");
     true
 }

@@ -42,3 +42,13 @@ fn http_requests() {
     let answered = mutations(valid, 20_000).filter(|data| checks::http(data)).count();
     assert!((5_000..20_000).contains(&answered), "{answered} were answered");
 }
+
+#[test]
+fn client_certificates() {
+    let file = include_bytes!("ca_and_client.pem");
+    let pair = ticketingd::settings::tls::pem::certificates(file).unwrap();
+    let valid = [&[1], &pair[0].der[..], checks::NEXT, &pair[1].der].concat();
+    let admitted = mutations(&valid, 5_000).filter(|data| checks::certificates(data)).count();
+    assert!((1_000..2_500).contains(&admitted), "{admitted} were admitted");
+    assert!(!mutations(file, 2_000).any(|data| checks::certificates(&data)));
+}
