@@ -97,7 +97,7 @@ func (o *dialOptions) newClient(url string) (client *Client, err error) {
 	if err != nil {
 		return nil, err
 	}
-	settings, how := o.coreSettings(to, found.secret), transport{found, o.lookUp}
+	settings, how := o.coreSettings(to, found), transport{found, o.lookUp}
 	return &Client{newDriver(settings, how, o.logger, o.onEvent)}, nil
 }
 

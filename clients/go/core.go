@@ -17,6 +17,7 @@ type coreSettings struct {
 	seed           []byte
 	labels         labels
 	secret         string
+	secretSource   string // Where the secret comes from, as an error says it.
 	fingerprint    []byte // nil accepts any fingerprint.
 	keyPrefix      string
 	defaults       acquireOptions

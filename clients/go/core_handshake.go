@@ -195,11 +195,11 @@ func (l *link) readError(reply *wire.Reply, nowNs int64) (news, error) {
 		kind = Kind(row.Kind)
 	}
 	if reply.Code == wire.ErrorAuthFailed {
-		advice := "check"
+		advice := "the secret came from " + l.core.settings.secretSource
 		if l.handshake.secret == "" {
-			advice = "no secret is set: use"
+			advice = "no secret is set: use option Secret, TICKETING_SECRET or TICKETING_SECRET_FILE"
 		}
-		text += " (" + advice + " option Secret, TICKETING_SECRET or TICKETING_SECRET_FILE)"
+		text += " (" + advice + ")"
 	}
 	return l.drop(newError(kind, "%s", text), nowNs), nil
 }

@@ -14,6 +14,8 @@ import (
 const urlForms = "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS)" +
 	" or ticketing+unix:///path"
 
+const byteOrderMark = "\ufeff"
+
 // endpoint is a server address: either a host and port, or a Unix socket path.
 type endpoint struct {
 	host string
@@ -41,9 +43,12 @@ type target struct {
 // If the scheme is unsupported, they show only the scheme, because a password could be anywhere in
 // the rest of the URL.
 func parseURL(text string) (target, error) {
-	scheme, rest, found := strings.Cut(strings.TrimSpace(text), "://")
-	switch scheme = strings.ToLower(scheme); {
-	case !found || !isHost(strings.ReplaceAll(scheme, "+", "")):
+	text = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(text), byteOrderMark))
+	scheme, rest, found := cutScheme(text)
+	switch {
+	case strings.IndexAny(text, "\"'`‘’“”") == 0:
+		return target{}, invalid("the URL is in quotes: remove them")
+	case !found:
 		return target{}, invalid("the URL does not begin with a scheme: use %s", urlForms)
 	case scheme != "ticketing" && scheme != "ticketings" && scheme != "ticketing+unix":
 		return target{}, invalid("the URL begins with %s://: use %s", scheme, urlForms)
@@ -55,13 +60,20 @@ func parseURL(text string) (target, error) {
 		return target{}, invalid("the URL contains a user or password: pass the secret as option Secret" +
 			" or in TICKETING_SECRET")
 	}
-	rest = strings.TrimSuffix(rest, "/")
-	if strings.Contains(rest, "/") {
-		return target{}, invalid("the URL has a path, which is not allowed: use %s", urlForms)
-	}
 	var endpoints []endpoint
 	for at, part := range strings.Split(rest, ",") {
 		part = strings.TrimSpace(part)
+		if again, address, isRepeated := cutScheme(part); isRepeated && at > 0 {
+			if again != scheme {
+				return target{}, invalid("the URL mixes schemes: address %d must begin with %s:// like the first,"+
+					" or have no scheme", at+1, scheme)
+			}
+			part = address
+		}
+		part = strings.TrimSpace(strings.TrimSuffix(part, "/"))
+		if strings.Contains(part, "/") {
+			return target{}, invalid("the URL has a path, which is not allowed: use %s", urlForms)
+		}
 		e, ok := parseAddress(part, wire.DefaultPort)
 		if !ok {
 			return target{}, wrongAddress(at+1, part)
@@ -71,6 +83,12 @@ func parseURL(text string) (target, error) {
 		}
 	}
 	return target{endpoints: endpoints, tls: scheme == "ticketings"}, nil
+}
+
+// cutScheme returns the scheme in lower case, and the text after its "://".
+func cutScheme(text string) (scheme, rest string, found bool) {
+	scheme, rest, found = strings.Cut(text, "://")
+	return strings.ToLower(scheme), rest, found && isHost(strings.ReplaceAll(scheme, "+", ""))
 }
 
 func wrongAddress(number int, part string) *Error {
@@ -91,6 +109,9 @@ func wrongAddress(number int, part string) *Error {
 }
 
 func parseUnixPath(rest string) (target, error) {
+	if strings.IndexAny(rest, "~$") == 0 {
+		return target{}, invalid("nothing expanded the %c in the URL: write the socket's full path", rest[0])
+	}
 	path, err := url.PathUnescape(rest)
 	if err != nil || !strings.HasPrefix(path, "/") || path == "/" || strings.Contains(path, "\x00") {
 		return target{}, invalid("the URL has no absolute path: use ticketing+unix:///path")

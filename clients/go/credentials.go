@@ -1,12 +1,14 @@
 package ticketing
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"log/slog"
 	"os"
+	"regexp"
 	"sync"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/secretfile"
@@ -25,6 +27,8 @@ type tlsFiles struct {
 type credentials struct {
 	secretFile string // Empty if the secret comes from elsewhere.
 	files      tlsFiles
+	// secretSource is where the secret comes from, as an error says it.
+	secretSource string
 
 	mu     sync.Mutex
 	secret string
@@ -82,13 +86,13 @@ func (c *credentials) readAuthorities() error {
 	if c.files.authority == "" {
 		return nil
 	}
-	content, err := c.read("CA file", c.files.authority, tlsFileBytesMax)
+	content, err := c.readPEM("CA file", c.files.authority)
 	if err != nil {
 		return err
 	}
 	trusted := x509.NewCertPool()
 	if !trusted.AppendCertsFromPEM(content) {
-		return unusable("CA file", c.files.authority, errors.New("it contains no certificate"))
+		return unusable("CA file", c.files.authority, cmp.Or(pemFault(content), errors.New("it contains no certificate")))
 	}
 	c.tls.RootCAs = trusted
 	return nil
@@ -98,21 +102,43 @@ func (c *credentials) readCertificate() error {
 	if c.files.certificate == "" {
 		return nil
 	}
-	certificate, err := c.read("certificate file", c.files.certificate, tlsFileBytesMax)
+	certificate, err := c.readPEM("certificate file", c.files.certificate)
 	if err != nil {
 		return err
 	}
 	keyPath := cmp.Or(c.files.key, c.files.certificate)
-	key, err := c.read("key file", keyPath, tlsFileBytesMax)
+	key, err := c.readPEM("key file", keyPath)
 	if err != nil {
 		return err
 	}
 	pair, err := tls.X509KeyPair(certificate, key)
 	if err != nil {
+		if fault := pemFault(certificate); fault != nil {
+			return unusable("certificate file", c.files.certificate, fault)
+		}
+		if fault := pemFault(key); fault != nil {
+			return unusable("key file", keyPath, fault)
+		}
 		return unusable("certificate file", c.files.certificate+" with the key file "+keyPath, err)
 	}
 	c.tls.Certificates = []tls.Certificate{pair}
 	return nil
+}
+
+// pemFault explains why a file was refused, if the cause is the way in which it was saved.
+func pemFault(content []byte) error {
+	if bytes.Contains(content, []byte("B\x00E\x00G\x00I\x00N")) {
+		return errors.New("it is saved as UTF-16; save it as UTF-8")
+	}
+	if regexp.MustCompile(`(?m)^[ \t]+-----(BEGIN|END) `).Match(content) {
+		return errors.New("it is indented; remove the white space before each line")
+	}
+	return nil
+}
+
+func (c *credentials) readPEM(purpose, path string) ([]byte, error) {
+	content, err := c.read(purpose, path, tlsFileBytesMax)
+	return bytes.TrimPrefix(content, []byte(byteOrderMark)), err
 }
 
 func (c *credentials) read(purpose, path string, bytesMax int64) ([]byte, error) {

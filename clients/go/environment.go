@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 )
@@ -50,5 +51,19 @@ func unusable(purpose, path string, cause error) *Error {
 	if withPath := (*fs.PathError)(nil); errors.As(cause, &withPath) {
 		why = withPath.Err
 	}
-	return invalid("the %s %s can't be used: %v", purpose, path, why).from(cause)
+	hint := ""
+	if errors.Is(cause, fs.ErrNotExist) {
+		hint = unexpandedHint(path)
+	}
+	return invalid("the %s %s can't be used: %v%s", purpose, path, why, hint).from(cause)
+}
+
+// unexpandedHint returns advice for a missing file, if its path has ~ or $HOME.
+func unexpandedHint(path string) string {
+	found := regexp.MustCompile(`(?:^|[/\\])(~|\$HOME|\$\{HOME\})([/\\].*|$)`).FindStringSubmatch(path)
+	if found == nil {
+		return ""
+	}
+	home := cmp.Or(variable("HOME"), "/home/USER")
+	return "; nothing expanded " + found[1] + ", so write the full path, such as " + home + found[2]
 }

@@ -314,10 +314,15 @@ func (o *dialOptions) credentials(to target) (*credentials, error) {
 		return nil, err
 	}
 	found := &credentials{secret: os.Getenv("TICKETING_SECRET"), tls: config, files: files}
-	if o.secret != nil {
-		found.secret = *o.secret
-	} else if found.secret == "" {
-		found.secretFile = variable("TICKETING_SECRET_FILE")
+	switch path := variable("TICKETING_SECRET_FILE"); {
+	case o.secret != nil:
+		found.secret, found.secretSource = *o.secret, "the option Secret, not from TICKETING_SECRET or a file"
+	case found.secret == "":
+		found.secretFile, found.secretSource = path, "TICKETING_SECRET_FILE "+path
+	case path != "":
+		found.secretSource = "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE"
+	default:
+		found.secretSource = "TICKETING_SECRET"
 	}
 	return found, cmp.Or(found.load(), checkSecret(found.secret))
 }
@@ -354,12 +359,12 @@ func (o *dialOptions) tlsFor(to target) (*tls.Config, tlsFiles, error) {
 }
 
 // coreSettings builds the core's settings, filling in unset options from the environment.
-func (o *dialOptions) coreSettings(to target, secret string) *coreSettings {
+func (o *dialOptions) coreSettings(to target, found *credentials) *coreSettings {
 	settings := &coreSettings{
 		endpoints: to.endpoints, fingerprint: o.fingerprint, keyPrefix: o.keyPrefix, defaults: o.defaults,
 		connectForNs: int64(o.connectFor), replyTimeoutNs: int64(o.replyTimeout),
 		releaseOnClose: !o.leaveOnClose, observed: o.onEvent != nil,
-		secret: secret, seed: make([]byte, 16),
+		secret: found.secret, secretSource: found.secretSource, seed: make([]byte, 16),
 	}
 	var id [8]byte
 	rand.Read(id[:])

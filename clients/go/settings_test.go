@@ -44,7 +44,7 @@ func TestWhereTheSecretComesFrom(t *testing.T) {
 	t.Setenv("TICKETING_SECRET_FILE", file+"\n")
 	expectPair(t, s.dial())
 	t.Setenv("TICKETING_SECRET", "0123456789abcdef ")
-	expectText(t, failingDial(t, s.url), "(check")
+	expectText(t, failingDial(t, s.url), "came from TICKETING_SECRET,")
 	expectPair(t, s.dial(Secret("0123456789abcdef")))
 }
 

@@ -98,7 +98,9 @@ def test_every_form_of_url(start: Start, tmp_path: Path) -> None:
         hosts = f"127.0.0.1:{free_ports(1)[0]},localhost:{server.address[1]}"
         secure = start(f"ticketings://{hosts}?ca_file={made.ca}&lock_timeout=1m", secret=secret)
         local = start(f"ticketing+unix://{tmp_path}/s?secret={secret}")
+        repeated = f"ticketings://{hosts.replace(',', ',ticketings://')}?ca_file={made.ca}"
         with secure.get_lock("名前"):
+            assert not start(repeated, secret=secret).get_lock("名前").acquire(blocking=0.01)
             assert not local.get_lock("名前".encode()).acquire(blocking=0.01)
         with pytest.raises(tooz.ToozError, match="auth_failed"):
             start(f"ticketing+unix://{tmp_path}/s")

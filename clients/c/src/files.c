@@ -2,8 +2,10 @@
 
 #include "core/containers.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -29,4 +31,29 @@ bool tk_is_special_file(const char *path)
 struct tk_file tk_file_at(const char *path)
 {
     return (struct tk_file){absolute(path), path && !tk_is_special_file(path)};
+}
+
+static bool is_home(const char *part, size_t size)
+{
+    static const char *const words[] = {"~", "$HOME", "${HOME}"};
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
+        if (size == strlen(words[i]) && memcmp(part, words[i], size) == 0)
+            return true;
+    return false;
+}
+
+void tk_hint_at_home(const char *path, ticketing_error *error)
+{
+    while (error->system_error == ENOENT && *path) {
+        size_t size = strcspn(path, "/");
+        if (is_home(path, size)) {
+            const char *home = getenv("HOME");
+            size_t used = strlen(error->text);
+            snprintf(error->text + used, sizeof error->text - used,
+                     "; nothing expanded %.*s, so write the full path, such as %s%s", (int)size, path,
+                     home && *home ? home : "/home/USER", path + size);
+            return;
+        }
+        path += size + (path[size] == '/');
+    }
 }

@@ -2,6 +2,8 @@
 #ifndef TICKETING_FILES_H
 #define TICKETING_FILES_H
 
+#include "ticketing.h"
+
 #include <stdbool.h>
 
 struct tk_file {
@@ -12,5 +14,7 @@ struct tk_file {
 struct tk_file tk_file_at(const char *path);
 /* Whether the path names a pipe, a device or a folder. Reading a pipe could block for ever. */
 bool tk_is_special_file(const char *path);
+/* Adds advice to the error for a missing file, if its path has `~` or `$HOME`. */
+void tk_hint_at_home(const char *path, ticketing_error *error);
 
 #endif

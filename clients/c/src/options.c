@@ -46,10 +46,16 @@ static ticketing_status set_secret(ticketing_client *client, const char *given, 
 {
     struct tk_settings *settings = &client->settings;
     const char *secret = given ? given : getenv("TICKETING_SECRET");
-    char *path = given || (secret && *secret) ? NULL : variable("TICKETING_SECRET_FILE");
+    char *named = variable("TICKETING_SECRET_FILE");
+    const char *path = given || (secret && *secret) ? NULL : named;
+    const char *source = given   ? "the option secret, not from TICKETING_SECRET or a file"
+                         : path  ? "TICKETING_SECRET_FILE "
+                         : named ? "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE"
+                                 : "TICKETING_SECRET";
+    snprintf(settings->secret_source, sizeof settings->secret_source, "%s%s", source, path ? path : "");
     client->secret_file = tk_file_at(path);
     settings->secret = path ? tk_read_secret_file(path, error) : tk_copy_text(secret ? secret : "");
-    free(path);
+    free(named);
     return settings->secret ? tk_check_secret(settings->secret, error) : error->status;
 }
 

@@ -1,5 +1,6 @@
 #include "secrets.h"
 
+#include "files.h"
 #include "transport.h"
 
 #include <errno.h>
@@ -207,6 +208,7 @@ char *tk_read_secret_file(const char *path, ticketing_error *error)
         *error = tk_error(TICKETING_INVALID_ARGUMENT, "TICKETING_SECRET_FILE '%s' can't be read: %s", path,
                           tk_system_text(number).text);
         error->system_error = number;
+        tk_hint_at_home(path, error);
     } else if (size > FILE_BYTES_MAX || !(secret = tk_parse_secret_file(data, size, &refusal))) {
         if (refusal.line)
             snprintf(line, sizeof line, ", line %d", refusal.line);

@@ -54,6 +54,7 @@ void tk_tls_free(struct tk_tls *tls) { (void)tls; }
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -121,9 +122,33 @@ static int no_password(char *password, int size, int is_for_writing, void *data)
     return -1;
 }
 
+/* Explains why OpenSSL refused a file, if the cause is the way in which it was saved. */
+static const char *pem_fault(const char *path)
+{
+    enum { SEARCHED_BYTES = 1 << 16 };
+    static const char wide[] = "B\0E\0G\0I\0N";
+    FILE *file = tk_is_special_file(path) ? NULL : fopen(path, "rbe");
+    if (file == NULL)
+        return NULL;
+    char *text = tk_allocate(SEARCHED_BYTES + sizeof wide); /* The zeros at its end stop each comparison. */
+    size_t size = fread(text, 1, SEARCHED_BYTES, file);
+    fclose(file);
+    const char *fault = NULL;
+    for (size_t at = 0; at < size && fault == NULL; at++) {
+        size_t indent = at == 0 || text[at - 1] == '\n' ? strspn(text + at, " \t") : 0;
+        if (memcmp(text + at, wide, sizeof wide - 1) == 0)
+            fault = "it is saved as UTF-16; save it as UTF-8";
+        else if (indent > 0 && strncmp(text + at + indent, "-----", 5) == 0)
+            fault = "it is indented; remove the white space before each line";
+    }
+    OPENSSL_cleanse(text, size); /* The file may hold a private key. */
+    free(text);
+    return fault;
+}
+
 static bool cannot_use(const char *what, const char *path, ticketing_error *error)
 {
-    const char *reason = ERR_reason_error_string(ERR_peek_error());
+    const char *fault = pem_fault(path), *reason = fault ? fault : ERR_reason_error_string(ERR_peek_error());
     ERR_clear_error();
     int number = access(path, R_OK) == 0 ? 0 : errno;
     *error =
@@ -132,6 +157,7 @@ static bool cannot_use(const char *what, const char *path, ticketing_error *erro
                  : reason ? reason
                           : "unknown error");
     error->system_error = number;
+    tk_hint_at_home(path, error);
     return false;
 }
 

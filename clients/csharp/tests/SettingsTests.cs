@@ -74,7 +74,7 @@ namespace Ticketing.Tests
             Environment.SetEnvironmentVariable("TICKETING_SECRET_FILE", $" {file}\r");
             Assert.Equal("accepted", await TryAsync(null));
             Environment.SetEnvironmentVariable("TICKETING_SECRET", "0123456789abcdef ");
-            Assert.Matches("^Auth .*check option Secret", await TryAsync(null));
+            Assert.Matches("^Auth .*came from TICKETING_SECRET,", await TryAsync(null));
             Assert.Equal("accepted", await TryAsync("0123456789abcdef"));
         }
 

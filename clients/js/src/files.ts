@@ -16,3 +16,14 @@ export function isSpecial(path: string): boolean {
 export function checkStillFile(where: string, path: string): void {
   if (isSpecial(path)) throw new InvalidArgumentError(`${where} is not a file`);
 }
+
+/** Returns the error for a file that can't be read. It points out a `~` or `$HOME` in the path. */
+export function unreadable(where: string, path: string, cause: unknown): InvalidArgumentError {
+  const { code, message } = cause as NodeJS.ErrnoException;
+  const found = code === "ENOENT" && /(?:^|[/\\])(~|\$HOME|\$\{HOME\})([/\\].*|$)/.exec(path);
+  const home = process.env.HOME || "/home/USER";
+  const hint = found
+    ? `; nothing expanded ${found[1]}, so write the full path, such as ${home}${found[2]}`
+    : "";
+  return new InvalidArgumentError(`${where} can't be read: ${message}${hint}`, { cause });
+}

@@ -213,11 +213,24 @@ function variable(name: string): string | undefined {
   return process.env[name]?.trim() || undefined;
 }
 
-function secretOf(options: ClientOptions): Pick<CoreSettings, "secret" | "secretFile"> {
-  const given = options.secret ?? (process.env.TICKETING_SECRET || undefined);
-  const path = given === undefined ? variable("TICKETING_SECRET_FILE") : undefined;
-  if (path === undefined) return { secret: args.checkSecret(given ?? "") };
-  return { secret: readSecretFile(path), secretFile: isSpecial(path) ? undefined : resolve(path) };
+function secretOf(
+  options: ClientOptions,
+): Pick<CoreSettings, "secret" | "secretFile" | "secretSource"> {
+  if (options.secret !== undefined && options.secret !== null) {
+    const secretSource = "the option `secret`, not from TICKETING_SECRET or a file";
+    return { secret: args.checkSecret(options.secret), secretSource };
+  }
+  const given = process.env.TICKETING_SECRET ?? "";
+  const path = variable("TICKETING_SECRET_FILE");
+  if (given !== "" || path === undefined) {
+    const hidden = path === undefined ? "" : ", which overrides TICKETING_SECRET_FILE";
+    return { secret: args.checkSecret(given), secretSource: `TICKETING_SECRET${hidden}` };
+  }
+  return {
+    secret: readSecretFile(path),
+    secretFile: isSpecial(path) ? undefined : resolve(path),
+    secretSource: `TICKETING_SECRET_FILE ${args.shown(path)}`,
+  };
 }
 
 /** Returns an absolute path, which stays right if the program changes its working directory. */

@@ -4,7 +4,7 @@ import { isUtf8 } from "node:buffer";
 import { closeSync, openSync, readSync } from "node:fs";
 import { shown } from "./core/arguments.js";
 import { InvalidArgumentError } from "./errors.js";
-import { checkStillFile } from "./files.js";
+import { checkStillFile, unreadable } from "./files.js";
 import { SECRET_BYTES_MAX } from "./wire/constants_gen.js";
 
 const FILE_BYTES_MAX = 2 ** 20;
@@ -44,9 +44,7 @@ export function readSecretFile(path: string): Uint8Array {
   try {
     data = readStart(path);
   } catch (cause) {
-    throw new InvalidArgumentError(`${where} can't be read: ${(cause as Error).message}`, {
-      cause,
-    });
+    throw unreadable(where, path, cause);
   }
   const refuse = (line: number, cause: Cause, hint = ""): never => {
     const at = line > 0 ? `, line ${line}` : "";

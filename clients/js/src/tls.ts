@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { shown } from "./core/arguments.js";
 import { InvalidArgumentError } from "./errors.js";
-import { checkStillFile, isSpecial } from "./files.js";
+import { checkStillFile, isSpecial, unreadable } from "./files.js";
 
 /** The absolute paths of the files that are set. */
 export type TlsPaths = Record<"caFile" | "certFile" | "keyFile", string | undefined>;
@@ -61,9 +61,9 @@ export class TlsFiles {
 
   #newContext(contents: Contents, isRenewal: boolean): SecureContext {
     const { paths, passphrase } = this;
-    const ca = contents.get(paths.caFile);
-    const cert = contents.get(paths.certFile);
-    const key = contents.get(paths.keyFile ?? paths.certFile);
+    const ca = plainPem(contents.get(paths.caFile), "CERTIFICATE");
+    const cert = plainPem(contents.get(paths.certFile), "CERTIFICATE");
+    const key = plainPem(contents.get(paths.keyFile ?? paths.certFile), "PRIVATE KEY");
     try {
       // Node accepts a CA file without a certificate, and a key of another type than the
       // certificate's. Neither may replace a context that works.
@@ -82,11 +82,24 @@ export class TlsFiles {
   }
 }
 
+/**
+ * Undoes indentation and UTF-16, unless OpenSSL can already read a block with this label. Node
+ * would accept such a CA file without an error, and then trust no server.
+ */
+function plainPem(content: Buffer | undefined, label: string): Buffer | undefined {
+  const text = content?.toString("latin1");
+  if (text === undefined || new RegExp(`^-----END .*${label}-----`, "m").test(text)) return content;
+  // PEM is ASCII, so UTF-16 only adds a byte order mark and a NUL for each character.
+  const narrow = text.replace(/^(\xff\xfe|\xfe\xff|\xef\xbb\xbf)/, "").replaceAll("\0", "");
+  return narrow.includes("-----BEGIN ")
+    ? Buffer.from(narrow.replace(/^[ \t]+/gm, ""), "latin1")
+    : content;
+}
+
 function read(where: string, path: string): Buffer {
   try {
     return readFileSync(path);
   } catch (cause) {
-    const text = `${where} can't be read: ${(cause as Error).message}`;
-    throw new InvalidArgumentError(text, { cause });
+    throw unreadable(where, path, cause);
   }
 }

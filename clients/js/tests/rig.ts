@@ -28,6 +28,7 @@ const SETTINGS: CoreSettings = {
   seed: Uint8Array.from({ length: 16 }, (_, at) => at),
   labels: { text: Buffer.from("a test;javascript/0"), ascii: Buffer.from("a_test;javascript/0") },
   secret: Buffer.alloc(0),
+  secretSource: "TICKETING_SECRET",
   fingerprint: undefined,
   keyPrefix: "",
   leaseMs: undefined,

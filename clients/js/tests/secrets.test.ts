@@ -42,7 +42,10 @@ test("REQ-URL-SECRET REQ-ERROR-NOSECRET: the option, then the variable, then the
   process.env.TICKETING_SECRET_FILE = `${path}.none`;
   await assert.rejects(connect(server.url), { kind: "invalid_argument", message: /secrets\.none/ });
   process.env.TICKETING_SECRET = `${SECRET} `;
-  await assert.rejects(connect(server.url), { kind: "auth", message: /\(check option/ });
+  await assert.rejects(connect(server.url), {
+    kind: "auth",
+    message: /came from TICKETING_SECRET,/,
+  });
   await (await connect(server.url, { secret: SECRET })).close();
 });
 

@@ -1,7 +1,8 @@
 //! Reads the files that settings name, which may change or vanish while the client runs.
 
 use crate::errors::{Error, Result};
-use std::io::Read;
+use crate::options::variable;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -42,9 +43,20 @@ impl File {
         match std::fs::File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)) {
             Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(content),
             Ok(_) => Err(Error::invalid(format!("{self} is larger than 1 MiB"))),
-            Err(error) => Err(Error::invalid(format!("{self} can't be read: {error}")).because(error)),
+            Err(error) => {
+                let hint = unexpanded_hint(&self.path).filter(|_| error.kind() == ErrorKind::NotFound);
+                Err(Error::invalid(format!("{self} can't be read: {error}{}", hint.unwrap_or_default())).because(error))
+            }
         }
     }
+}
+
+/// Returns advice for a missing file, if its path has `~` or `$HOME`.
+fn unexpanded_hint(path: &Path) -> Option<String> {
+    let mut parts = path.iter();
+    let word = parts.find_map(|part| part.to_str().filter(|part| ["~", "$HOME", "${HOME}"].contains(part)))?;
+    let full = PathBuf::from(variable("HOME").unwrap_or_else(|| "/home/USER".into())).join(parts.as_path());
+    Some(format!("; nothing expanded {word}, so write the full path, such as {}", full.display()))
 }
 
 impl std::fmt::Display for File {

@@ -257,6 +257,7 @@ impl Builder {
         }
         let url = self.url.filter(|url| !url.trim().is_empty()).or_else(|| variable("TICKETING_URL"));
         let target = url.map_or_else(|| Ok(Target::here()), |url| Target::parse(&url))?;
+        let secret_source = secret_source(self.secret.is_some());
         let (secret, secret_file) = secret_of(self.secret)?;
         check_secret(&secret)?;
         let fingerprint = self.fingerprint.map(|bytes| fingerprint_of(&bytes)).transpose()?;
@@ -279,6 +280,7 @@ impl Builder {
             seed: self.seed.unwrap_or(seed),
             labels,
             secret,
+            secret_source,
             fingerprint,
             key_prefix: self.key_prefix,
             defaults: self.defaults,
@@ -304,10 +306,23 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     Some(std::env::var_os(name)?.to_string_lossy().trim().to_owned()).filter(|value| !value.is_empty())
 }
 
+fn secret_variable() -> Option<Vec<u8>> {
+    Some(std::env::var_os("TICKETING_SECRET")?.into_encoded_bytes()).filter(|secret| !secret.is_empty())
+}
+
+/// Returns where [`secret_of`] takes the secret from, as an error says it.
+fn secret_source(is_given: bool) -> String {
+    match variable("TICKETING_SECRET_FILE") {
+        _ if is_given => "the option secret, not from TICKETING_SECRET or a file".into(),
+        Some(_) if secret_variable().is_some() => "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE".into(),
+        Some(path) => format!("TICKETING_SECRET_FILE {path}"),
+        None => "TICKETING_SECRET".into(),
+    }
+}
+
 /// Returns the secret, and its file if it comes from one.
 fn secret_of(given: Option<Vec<u8>>) -> Result<(Vec<u8>, Option<SecretFile>)> {
-    let from_variable = || std::env::var_os("TICKETING_SECRET").filter(|secret| !secret.is_empty());
-    if let Some(secret) = given.or_else(|| Some(from_variable()?.into_encoded_bytes())) {
+    if let Some(secret) = given.or_else(secret_variable) {
         return Ok((secret, None));
     }
     let file = variable("TICKETING_SECRET_FILE").map(|path| secret_file::read(path.as_ref())).transpose()?;

@@ -73,6 +73,7 @@ impl FakeClient {
             seed: [0; 16],
             labels,
             secret: Vec::new(),
+            secret_source: String::new(),
             fingerprint: None,
             key_prefix: Vec::new(),
             defaults: AcquireOptions::default(),

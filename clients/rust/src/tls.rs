@@ -106,12 +106,28 @@ fn parse_name(name: &str) -> Result<ServerName<'static>> {
     })
 }
 
+/// Returns a file's content without a byte order mark.
+fn pem(file: &File) -> &[u8] {
+    file.content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file.content)
+}
+
+/// Returns the error for a file in which `wanted` was not found. The cause may be the way in which
+/// the file was saved.
+fn lacks(file: &File, wanted: &str) -> Error {
+    let text = String::from_utf8_lossy(pem(file));
+    let is_indented = |line: &str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("-----");
+    Error::invalid(if text.contains("B\0E\0G\0I\0N") {
+        format!("{file} is saved as UTF-16: save it as UTF-8")
+    } else if text.lines().any(is_indented) {
+        format!("{file} is indented: remove the white space before each line")
+    } else {
+        format!("{file} contains no PEM {wanted}")
+    })
+}
+
 fn certificates(file: &File) -> Result<Vec<CertificateDer<'static>>> {
-    let found = CertificateDer::pem_slice_iter(&file.content).collect::<std::result::Result<Vec<_>, _>>();
-    found
-        .ok()
-        .filter(|found| !found.is_empty())
-        .ok_or_else(|| Error::invalid(format!("{file} contains no PEM certificate")))
+    let found = CertificateDer::pem_slice_iter(pem(file)).collect::<std::result::Result<Vec<_>, _>>();
+    found.ok().filter(|found| !found.is_empty()).ok_or_else(|| lacks(file, "certificate"))
 }
 
 fn system_authorities() -> Arc<RootCertStore> {
@@ -138,8 +154,8 @@ fn make_config(roots: Arc<RootCertStore>, own: &[File]) -> Result<Arc<ClientConf
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
             let chain = certificates(cert)?;
-            let private = PrivateKeyDer::from_pem_slice(&key.content)
-                .map_err(|error| Error::invalid(format!("{key} contains no PEM private key")).because(error))?;
+            let private =
+                PrivateKeyDer::from_pem_slice(pem(key)).map_err(|error| lacks(key, "private key").because(error))?;
             builder
                 .with_client_auth_cert(chain, private)
                 .map_err(|error| Error::invalid(format!("{key} can't be used with {cert}: {error}")).because(error))?

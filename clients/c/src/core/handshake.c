@@ -174,10 +174,14 @@ static const char *read_error(struct tk_link *link, const struct tk_reply *reply
     ticketing_status status = tk_wire_error_status(reply->code);
     if (status != TICKETING_AUTH && status != TICKETING_PROTOCOL)
         status = TICKETING_CONNECTION;
-    const char *hint = link->secret[0]
-                           ? " (check the option secret, TICKETING_SECRET or TICKETING_SECRET_FILE)"
-                           : " (no secret is set: use the option secret, TICKETING_SECRET or TICKETING_SECRET_FILE)";
-    ticketing_error error = tk_error(status, "%s%s", text, reply->code == TICKETING_WIRE_ERROR_AUTH_FAILED ? hint : "");
+    ticketing_error error;
+    if (reply->code != TICKETING_WIRE_ERROR_AUTH_FAILED)
+        error = tk_error(status, "%s", text);
+    else if (link->secret[0])
+        error = tk_error(status, "%s (the secret came from %s)", text, link->settings->secret_source);
+    else
+        error = tk_error(
+            status, "%s (no secret is set: use the option secret, TICKETING_SECRET or TICKETING_SECRET_FILE)", text);
     tk_link_leave(link, &error, now_ns, news);
     return NULL;
 }

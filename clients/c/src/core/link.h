@@ -73,6 +73,7 @@ struct tk_settings {
     uint8_t seed[TK_SEED_BYTES];
     struct tk_labels labels;
     char *secret, *key_prefix;
+    char secret_source[400]; /* where the secret comes from, as an error says it */
     bool has_fingerprint;
     uint8_t fingerprint[TICKETING_FINGERPRINT_BYTES];
     struct tk_acquire_options defaults;

@@ -110,6 +110,8 @@ bool tk_parse_address(const char *text, size_t size, uint16_t default_port, stru
 
 static ticketing_status parse_unix_path(const char *rest, struct tk_target *target, ticketing_error *error)
 {
+    if (*rest == '~' || *rest == '$')
+        return REFUSE("nothing expanded the %c in the URL: write the socket's full path", *rest);
     struct tk_endpoint *endpoint = tk_allocate(sizeof *endpoint);
     size_t size = 0;
     bool is_right = *rest == '/' && rest[1];
@@ -141,34 +143,66 @@ static void add_endpoint(struct tk_target *target, const struct tk_endpoint *end
     target->endpoints[target->count++] = *endpoint;
 }
 
+/* Returns the size of the scheme and its "://" at the start of a text, or 0 if there is none. */
+static size_t scheme_size(const char *text)
+{
+    size_t size = 0;
+    while (isalnum((unsigned char)text[size]) || (text[size] && strchr("+.-", text[size])))
+        size++;
+    return size > 0 && strncmp(text + size, "://", 3) == 0 ? size + 3 : 0;
+}
+
+/* Adds one address of a list. It may end with a slash and, unless it is the first, repeat the scheme. */
+static ticketing_status add_address(const char *text, size_t size, int number, struct tk_target *target,
+                                    ticketing_error *error)
+{
+    const char *scheme = target->tls ? "ticketings://" : "ticketing://";
+    tk_trim(&text, &size);
+    size_t again = number > 1 && size > 0 ? scheme_size(text) : 0;
+    if (again && strncasecmp(text, scheme, again) != 0)
+        return REFUSE("the URL mixes schemes: address %d must begin with %s like the first, or have no scheme", number,
+                      scheme);
+    text += again;
+    size -= again;
+    if (size > 0 && text[size - 1] == '/')
+        size--;
+    tk_trim(&text, &size);
+    if (memchr(text, '/', size))
+        return REFUSE("the URL has a path, which is not allowed: use %s", FORMS);
+    struct tk_endpoint endpoint;
+    if (!tk_parse_address(text, size, TICKETING_DEFAULT_PORT, &endpoint)) {
+        const char *colon = memchr(text, ':', size);
+        bool has_colons = colon && *text != '[' && memchr(colon + 1, ':', size - (size_t)(colon + 1 - text));
+        return REFUSE("address %d of the URL is not host:port with a port from 1 to 65535%s", number,
+                      has_colons ? " (IPv6 in brackets)" : "");
+    }
+    add_endpoint(target, &endpoint);
+    return TICKETING_OK;
+}
+
 static ticketing_status parse_addresses(const char *rest, struct tk_target *target, ticketing_error *error)
 {
-    size_t left = strlen(rest);
-    if (left > 0 && rest[left - 1] == '/')
-        left--;
-    if (memchr(rest, '/', left))
-        return REFUSE("the URL has a path, which is not allowed: use %s", FORMS);
     for (int number = 1;; number++) {
-        struct tk_endpoint endpoint;
-        const char *comma = memchr(rest, ',', left);
-        size_t size = comma ? (size_t)(comma - rest) : left;
-        const char *address = rest;
-        size_t address_size = size;
-        tk_trim(&address, &address_size);
-        if (!tk_parse_address(address, address_size, TICKETING_DEFAULT_PORT, &endpoint)) {
-            const char *colon = memchr(rest, ':', size);
-            bool has_colons = colon && *address != '[' && memchr(colon + 1, ':', size - (size_t)(colon + 1 - rest));
+        size_t size = strcspn(rest, ",");
+        if (add_address(rest, size, number, target, error) != TICKETING_OK) {
             free(target->endpoints);
             target->endpoints = NULL;
-            return REFUSE("address %d of the URL is not host:port with a port from 1 to 65535%s", number,
-                          has_colons ? " (IPv6 in brackets)" : "");
+            return TICKETING_INVALID_ARGUMENT;
         }
-        add_endpoint(target, &endpoint);
-        if (comma == NULL)
+        if (rest[size] == '\0')
             return TICKETING_OK;
-        rest = comma + 1;
-        left -= size + 1;
+        rest += size + 1;
     }
+}
+
+static bool begins_with_quote(const char *text)
+{
+    static const char *const quotes[] = {"\"",           "'",           "`", "\xE2\x80\x98", "\xE2\x80\x99",
+                                         "\xE2\x80\x9C", "\xE2\x80\x9D"};
+    for (size_t i = 0; i < sizeof quotes / sizeof *quotes; i++)
+        if (strncmp(text, quotes[i], strlen(quotes[i])) == 0)
+            return true;
+    return false;
 }
 
 /*
@@ -180,6 +214,8 @@ static ticketing_status parse_trimmed(const char *url, struct tk_target *target,
     const char *colon = strstr(url, "://");
     size_t scheme = colon ? (size_t)(colon - url) : 0;
     *target = (struct tk_target){0};
+    if (begins_with_quote(url))
+        return REFUSE("the URL is in quotes: remove them");
     target->tls = scheme == 10 && strncasecmp(url, "ticketings", scheme) == 0;
     bool is_unix = scheme == 14 && strncasecmp(url, "ticketing+unix", scheme) == 0;
     if (!target->tls && !is_unix && (scheme != 9 || strncasecmp(url, "ticketing", scheme) != 0))
@@ -199,6 +235,11 @@ ticketing_status tk_parse_url(const char *url, struct tk_target *target, ticketi
 {
     size_t size = strlen(url);
     tk_trim(&url, &size);
+    if (size >= 3 && memcmp(url, "\xEF\xBB\xBF", 3) == 0) { /* a byte order mark */
+        url += 3;
+        size -= 3;
+        tk_trim(&url, &size);
+    }
     char *trimmed = memcpy(tk_allocate(size + 1), url, size);
     ticketing_status status = parse_trimmed(trimmed, target, error);
     free(trimmed);

@@ -188,7 +188,7 @@ namespace Ticketing.Core
             {
                 text += handshake.Secret.Length == 0
                     ? " (no secret is set: use option Secret, TICKETING_SECRET or TICKETING_SECRET_FILE)"
-                    : " (check option Secret, TICKETING_SECRET or TICKETING_SECRET_FILE)";
+                    : $" (the secret came from {core.Settings.SecretSource})";
             }
             return Drop(new Failure(kind, text), nowNs);
         }

@@ -13,6 +13,9 @@ namespace Ticketing.Core
         internal Label Label { get; set; } = null!;
         internal byte[] Secret { get; set; } = Array.Empty<byte>();
 
+        /// <summary>Where the secret comes from, as an error says it.</summary>
+        internal string SecretSource { get; set; } = "";
+
         /// <summary>The required cluster fingerprint, or null to accept any cluster.</summary>
         internal byte[]? Fingerprint { get; set; }
 

@@ -70,14 +70,14 @@ namespace Ticketing.Core
         /// </remarks>
         internal static Target Parse(string url)
         {
-            url = url.Trim();
-            var end = url.IndexOf("://", StringComparison.Ordinal);
-            var scheme = end < 0 ? "" : url.Substring(0, end).ToLowerInvariant();
-            if (!IsHost(scheme.Replace("+", "")))
+            url = url.Trim().TrimStart('\uFEFF').TrimStart();
+            if (url.Length > 0 && "\"'`\u2018\u2019\u201C\u201D".Contains(url[0]))
+                throw Failure.Invalid("the URL is in quotes: remove them");
+            var (scheme, rest) = CutScheme(url);
+            if (scheme == null)
                 throw Failure.Invalid($"the URL does not begin with a scheme: use {Forms}");
             if (scheme != "ticketing" && scheme != "ticketings" && scheme != "ticketing+unix")
                 throw Failure.Invalid($"the URL begins with {scheme}://: use {Forms}");
-            var rest = url.Substring(end + 3);
             if (rest.IndexOfAny(new[] { '?', '#' }) >= 0)
                 throw Failure.Invalid($"the URL has a query or a fragment, which is not allowed: use {Forms}");
             if (scheme == "ticketing+unix")
@@ -87,11 +87,32 @@ namespace Ticketing.Core
                 throw Failure.Invalid("the URL contains a user or password: pass the secret as option Secret or in " +
                                       "TICKETING_SECRET");
             }
-            if (rest.EndsWith("/", StringComparison.Ordinal))
-                rest = rest.Substring(0, rest.Length - 1);
-            if (rest.Contains('/'))
+            var addresses = rest.Split(',').Select((text, at) => Bare(text.Trim(), at, scheme));
+            return new Target(addresses.Select(Part).Distinct().ToArray(), scheme == "ticketings");
+        }
+
+        /// <summary>Returns the scheme in lower case, or null if there is none, and the remaining text.</summary>
+        private static (string? Scheme, string Remainder) CutScheme(string text)
+        {
+            var end = text.IndexOf("://", StringComparison.Ordinal);
+            var scheme = end < 0 ? "" : text.Substring(0, end).ToLowerInvariant();
+            return IsHost(scheme.Replace("+", "")) ? (scheme, text.Substring(end + 3)) : (null, text);
+        }
+
+        /// <summary>Returns an address without its repeated scheme and its final slash.</summary>
+        private static string Bare(string text, int at, string scheme)
+        {
+            var (again, address) = at > 0 ? CutScheme(text) : (null, text);
+            if (again != null && again != scheme)
+            {
+                throw Failure.Invalid($"the URL mixes schemes: address {at + 1} must begin with {scheme}:// like the " +
+                                      "first, or have no scheme");
+            }
+            if (address.EndsWith("/", StringComparison.Ordinal))
+                address = address.Substring(0, address.Length - 1);
+            if (address.Contains('/'))
                 throw Failure.Invalid($"the URL has a path, which is not allowed: use {Forms}");
-            return new Target(rest.Split(',').Select(Part).Distinct().ToArray(), scheme == "ticketings");
+            return address;
         }
 
         private static Endpoint Part(string text, int at)
@@ -111,6 +132,8 @@ namespace Ticketing.Core
 
         private static Endpoint UnixSocket(string rest)
         {
+            if (rest.Length > 0 && "~$".Contains(rest[0]))
+                throw Failure.Invalid($"nothing expanded the {rest[0]} in the URL: write the socket's full path");
             var path = Uri.UnescapeDataString(rest);
             if (!path.StartsWith("/", StringComparison.Ordinal) || path == "/" || path.Contains('\0'))
                 throw Failure.Invalid("the URL has no absolute path: use ticketing+unix:///path");

@@ -32,6 +32,7 @@ namespace Ticketing.Driver
             Seed = Sized("Seed", options.Seed, 16) ?? Random(16),
             Label = options.Label != null ? Label.Explicit(options.Label) : Label.FromName(Name(options), Version),
             Secret = secret,
+            SecretSource = SecretSource(options),
             Fingerprint = Sized("Fingerprint", options.Fingerprint, FingerprintBytes),
             KeyPrefix = Arguments.Prefix(options.KeyPrefix),
             Defaults = Arguments.Terms(Arguments.Unshared("Defaults", options.Defaults)),
@@ -55,6 +56,17 @@ namespace Ticketing.Driver
             }
             var secret = Arguments.Secret(given ?? Array.Empty<byte>());
             return () => secret;
+        }
+
+        private static string SecretSource(ClientOptions options)
+        {
+            if (options.SecretBytes != null || options.Secret != null)
+                return $"the option {(options.Secret != null ? "Secret" : "SecretBytes")}, not from TICKETING_SECRET or a file";
+            if (!(Variable("TICKETING_SECRET_FILE") is string path))
+                return "TICKETING_SECRET";
+            return string.IsNullOrEmpty(Environment.GetEnvironmentVariable("TICKETING_SECRET"))
+                ? $"TICKETING_SECRET_FILE {path}"
+                : "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE";
         }
 
         private static string Name(ClientOptions options)

@@ -72,7 +72,8 @@ namespace Ticketing.Driver
 
         private static IEnumerable<(string Label, byte[] Data)> Blocks(string what, SettingFile file, string label)
         {
-            var text = Encoding.ASCII.GetString(file.Read(what));
+            // PEM is ASCII, so UTF-16 only adds a byte order mark and a NUL for each character.
+            var text = Encoding.ASCII.GetString(file.Read(what)).Replace("\0", "", StringComparison.Ordinal);
             return Regex.Matches(text, $"-----BEGIN ({label})-----([^-]*)-----END")
                 .Select(block => (block.Groups[1].Value, Convert.FromBase64String(block.Groups[2].Value)));
         }

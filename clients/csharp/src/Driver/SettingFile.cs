@@ -1,6 +1,7 @@
 using System;
 using System.Diagnostics;
 using System.IO;
+using System.Text.RegularExpressions;
 using Ticketing.Core;
 
 namespace Ticketing.Driver
@@ -33,10 +34,19 @@ namespace Ticketing.Driver
             }
             catch (Exception problem) when (problem is IOException || problem is UnauthorizedAccessException)
             {
-                var why = problem is FileNotFoundException || problem is DirectoryNotFoundException ? "it does not exist" :
+                var isMissing = problem is FileNotFoundException || problem is DirectoryNotFoundException;
+                var why = isMissing ? "it does not exist" + UnexpandedHint() :
                           Directory.Exists(Path) ? "it is a directory" : problem.Message;
                 throw Failure.Invalid($"{what} {Path} can't be read: {why}", problem);
             }
+        }
+
+        /// <summary>Returns advice for a missing file, if its path has <c>~</c> or <c>$HOME</c>.</summary>
+        private string UnexpandedHint()
+        {
+            var found = Regex.Match(Path, @"[/\\](~|\$HOME|\$\{HOME\})([/\\].*|$)");
+            var full = (Configuration.Variable("HOME") ?? "/home/USER") + found.Groups[2].Value;
+            return found.Success ? $"; nothing expanded {found.Groups[1].Value}, so write the full path, such as {full}" : "";
         }
     }
 

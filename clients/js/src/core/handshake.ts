@@ -137,6 +137,18 @@ export class Handshake {
       secret,
     };
   }
+
+  /** Converts an error frame received during the handshake into a client error. */
+  refusal(code: number, text: string): TicketingError {
+    const kind = ERRORS.get(code)?.kind;
+    const advice =
+      this.secret.length > 0
+        ? `the secret came from ${this.settings.secretSource}`
+        : "no secret is set: use option `secret`, TICKETING_SECRET or TICKETING_SECRET_FILE";
+    const hint = code === ERROR_AUTH_FAILED ? ` (${advice})` : "";
+    if (kind === "auth") return new AuthError(text + hint);
+    return kind === "protocol" ? new ProtocolError(text) : new ConnectionFailedError(text);
+  }
 }
 
 /** Returns a message that describes an error frame. Throws Malformed if the code is unknown. */
@@ -144,16 +156,6 @@ export function said({ value: code, tail }: Reply): string {
   const row = ERRORS.get(code);
   if (row === undefined) throw new Malformed("body", `code ${code} is unknown`);
   return tail.length > 0 ? `${row.name}: ${sanitised(tail)}` : row.name;
-}
-
-/** Converts an error frame received during the handshake into a client error. */
-export function refusal(code: number, text: string, secret: Uint8Array): TicketingError {
-  const kind = ERRORS.get(code)?.kind;
-  const advice = secret.length > 0 ? "check" : "no secret is set: use";
-  const ways = "option `secret`, TICKETING_SECRET or TICKETING_SECRET_FILE";
-  const hint = code === ERROR_AUTH_FAILED ? ` (${advice} ${ways})` : "";
-  if (kind === "auth") return new AuthError(text + hint);
-  return kind === "protocol" ? new ProtocolError(text) : new ConnectionFailedError(text);
 }
 
 /** Parses the leader's address. Returns undefined if it is empty; throws Malformed if invalid. */

@@ -28,7 +28,7 @@ import {
 import { Malformed, pingFrame, type Reply, ReplyReader } from "../wire/frames.js";
 import { type Deadlines, NEVER } from "./deadlines.js";
 import type { Effects } from "./effects.js";
-import { Handshake, leaderEndpoint, refusal, said, type Welcome } from "./handshake.js";
+import { Handshake, leaderEndpoint, said, type Welcome } from "./handshake.js";
 import type { LinkState, News } from "./news.js";
 import { Outbox } from "./outbox.js";
 import { type Attempt, Backoff, Rounds } from "./rounds.js";
@@ -422,7 +422,7 @@ export class Link {
   #error(reply: Reply, nowMs: number): News {
     const { value: code } = reply;
     const text = said(reply);
-    if (!this.ready) return this.#drop(refusal(code, text, this.#handshake.secret), nowMs);
+    if (!this.ready) return this.#drop(this.#handshake.refusal(code, text), nowMs);
     if (reply.requestId !== 0) return reply;
     if (code === ERROR_NOT_SERVING) return this.notServing(text, nowMs);
     const row = ERRORS.get(code);

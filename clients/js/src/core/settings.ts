@@ -12,6 +12,8 @@ export interface CoreSettings {
   readonly secret: Uint8Array;
   /** The absolute path that `secret` was read from, if the driver can read it again. */
   readonly secretFile?: string | undefined;
+  /** Where `secret` came from, as an error says it. */
+  readonly secretSource: string;
   readonly fingerprint: Uint8Array | undefined;
   readonly keyPrefix: string;
   readonly leaseMs: number | undefined;

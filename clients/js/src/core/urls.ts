@@ -8,6 +8,8 @@ const FORMS =
   "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS)" +
   " or ticketing+unix:///path";
 
+const WITH_SCHEME = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/is;
+
 /** A server address: either a host and port, or a Unix socket path. */
 export class Endpoint {
   private constructor(
@@ -58,10 +60,13 @@ export function parseUrl(url: string): Target {
   if (typeof url !== "string") {
     throw new InvalidArgumentError(`the URL must be a string (got ${typeof url}): use ${FORMS}`);
   }
-  const parts = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/is.exec(url.trim());
+  const trimmed = url.trim(); // This also drops a byte order mark.
+  if (/^["'`‘’“”]/.test(trimmed))
+    throw new InvalidArgumentError("the URL is in quotes: remove them");
+  const parts = WITH_SCHEME.exec(trimmed);
   if (parts === null) throw new InvalidArgumentError(`the URL has no scheme: use ${FORMS}`);
   const scheme = parts[1].toLowerCase();
-  let rest = parts[2];
+  const rest = parts[2];
   if (scheme === "ticketing+unix") return { endpoints: [unixEndpoint(rest)], tls: false };
   if (scheme !== "ticketing" && scheme !== "ticketings") {
     throw new InvalidArgumentError(`the URL begins with ${scheme}://, but must be ${FORMS}`);
@@ -72,15 +77,12 @@ export function parseUrl(url: string): Target {
         " or in TICKETING_SECRET",
     );
   }
-  if (rest.endsWith("/")) rest = rest.slice(0, -1);
-  if (/[/?#]/.test(rest)) {
+  const addresses = addressesOf(rest, scheme);
+  if (addresses.some((part) => /[/?#]/.test(part))) {
     throw new InvalidArgumentError(`the URL has a path, a query or a fragment: use ${FORMS}`);
   }
   const endpoints = new Map<string, Endpoint>();
-  for (const [at, part] of rest
-    .split(",")
-    .map((text) => text.trim())
-    .entries()) {
+  for (const [at, part] of addresses.entries()) {
     const endpoint = parseAddress(part, DEFAULT_PORT);
     if (endpoint === undefined) {
       const isHarmless = /^([\w.-]*|\[[\da-f:.]*\])(:\d*)?$/i.test(part);
@@ -95,7 +97,27 @@ export function parseUrl(url: string): Target {
   return { endpoints: [...endpoints.values()], tls: scheme === "ticketings" };
 }
 
+/** Splits a list of addresses, and drops each one's repeated scheme and final slash. */
+function addressesOf(rest: string, scheme: string): string[] {
+  return rest.split(",").map((spaced, at) => {
+    const part = spaced.trim();
+    const again = at > 0 ? WITH_SCHEME.exec(part) : null;
+    if (again !== null && again[1].toLowerCase() !== scheme) {
+      throw new InvalidArgumentError(
+        `the URL mixes schemes: address ${at + 1} must begin with ${scheme}:// like the first,` +
+          " or have no scheme",
+      );
+    }
+    return (again?.[2] ?? part).replace(/\/$/, "").trim();
+  });
+}
+
 function unixEndpoint(rest: string): Endpoint {
+  if (/^[~$]/.test(rest)) {
+    throw new InvalidArgumentError(
+      `nothing expanded the ${rest[0]} in the URL: write the socket's full path`,
+    );
+  }
   let path = "";
   try {
     path = decodeURIComponent(rest);

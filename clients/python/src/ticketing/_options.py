@@ -107,7 +107,7 @@ class Options(NamedTuple):
                 "connect_for has no effect on a lazy client: limit its calls with wait_timeout"
             )
         label, old_label = self._labels()
-        secret, secret_file = self._secret()
+        secret, secret_file, secret_source = self._secret()
         return CoreSettings(
             endpoints=self.target().endpoints,
             client_id=_random_id() if self.client_id is None else self._checked_client_id(),
@@ -116,6 +116,7 @@ class Options(NamedTuple):
             old_label=old_label,
             secret=secret,
             secret_file=secret_file,
+            secret_source=secret_source,
             fingerprint=self._fingerprint(),
             key_prefix=arguments.wire_prefix(self.key_prefix),
             lease_ms=None if self.lease is None else arguments.lease_ms(self.lease),
@@ -129,21 +130,25 @@ class Options(NamedTuple):
             try_timeout_ms=self.try_timeout_ms,
         )
 
-    def _secret(self) -> tuple[bytes, str]:
-        """Return the secret and, if it came from a file that can be read again, that file."""
+    def _secret(self) -> tuple[bytes, str, str]:
+        """Return the secret, its file if that can be read again, and its source for errors."""
         if self.secret is not None:
-            return arguments.check_secret(self.secret), ""
+            source = "the option `secret`, not from TICKETING_SECRET or a file"
+            return arguments.check_secret(self.secret), "", source
+        path = variable("TICKETING_SECRET_FILE")
         if secret := os.environ.get("TICKETING_SECRET"):
+            hidden = ", which overrides TICKETING_SECRET_FILE" if path else ""
             try:
-                return arguments.check_secret(secret), ""
+                return arguments.check_secret(secret), "", f"TICKETING_SECRET{hidden}"
             except InvalidArgumentError as error:
                 raise InvalidArgumentError(f"TICKETING_SECRET: {error}") from None
-        if path := variable("TICKETING_SECRET_FILE"):
+        if path:
             from ticketing._secret_file import read_secret
 
             # A pipe can be read only once, and the program may change its directory.
-            return read_secret(path), os.path.abspath(path) if os.path.isfile(path) else ""
-        return b"", ""
+            again = os.path.abspath(path) if os.path.isfile(path) else ""
+            return read_secret(path), again, f"TICKETING_SECRET_FILE {path!r}"
+        return b"", "", ""
 
     def _checked_client_id(self) -> int:
         if type(self.client_id) is not int or not 0 <= self.client_id < 2**64:

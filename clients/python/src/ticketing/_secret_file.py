@@ -6,6 +6,7 @@ import codecs
 import os
 import re
 
+from ticketing._environment import unexpanded_hint
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 
@@ -56,6 +57,8 @@ def read_secret(path: str) -> bytes:
             data = file.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
         text = f"TICKETING_SECRET_FILE {path!r} can't be read: {error.strerror}"
+        if isinstance(error, FileNotFoundError):
+            text += unexpanded_hint(path)
         raise InvalidArgumentError(text) from error
     if len(data) > _FILE_BYTES_MAX:
         raise InvalidArgumentError(f"TICKETING_SECRET_FILE {path!r}: it is larger than 1 MiB")

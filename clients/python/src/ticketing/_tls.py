@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from ticketing._environment import variable
+from ticketing._environment import unexpanded_hint, variable
 from ticketing.errors import InvalidArgumentError
 
 _READ_BYTES = 32 * 1024
@@ -46,7 +47,7 @@ class TlsOptions:
 
     def context(self) -> ssl.SSLContext:
         """Return an SSL context. Raise InvalidArgumentError if a file is missing or invalid."""
-        _read_files(self)
+        contents = _read_files(self)
         if self.key_file is not None and self.cert_file is None:
             raise InvalidArgumentError(
                 "tls: key_file needs a cert_file (or TICKETING_CLIENT_CERT_FILE)"
@@ -54,35 +55,55 @@ class TlsOptions:
         try:
             context = ssl.create_default_context(cafile=self.ca_file)
         except (OSError, ValueError) as error:
-            raise InvalidArgumentError(f"tls: ca_file {self.ca_file}: {error}") from error
+            text = _pem_fault(self, contents, "ca_file") or f"tls: ca_file {self.ca_file}: {error}"
+            raise InvalidArgumentError(text) from error
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         if self.cert_file is not None:
             try:
                 context.load_cert_chain(self.cert_file, self.key_file, self.key_password)
             except (OSError, ValueError) as error:
                 raise InvalidArgumentError(
-                    f"tls: cert_file {self.cert_file}, key_file {self.key_file}: {error}"
+                    _pem_fault(self, contents, "cert_file")
+                    or _pem_fault(self, contents, "key_file")
+                    or f"tls: cert_file {self.cert_file}, key_file {self.key_file}: {error}"
                 ) from error
         return context
 
 
-def _read_files(options: TlsOptions) -> list[bytes]:
-    """Return the contents of the files. Raise InvalidArgumentError if one can't be read."""
-    contents = []
-    for option, name in _VARIABLES.items():
+def _described(options: TlsOptions, option: str) -> str:
+    """Return how an error names a file: by its variable if that has this path, or by its option."""
+    path, name = getattr(options, option), _VARIABLES[option]
+    named = variable(name)
+    source = name if named and Path(named).absolute() == Path(path).absolute() else option
+    return f"tls: {source} {os.fspath(path)!r}"
+
+
+def _read_files(options: TlsOptions) -> dict[str, bytes]:
+    """Return each file's content by option. Raise InvalidArgumentError if one can't be read."""
+    contents = {}
+    for option in _VARIABLES:
         path = getattr(options, option)
         if path is None:
             continue
-        named = variable(name)
-        source = name if named and Path(named).absolute() == Path(path).absolute() else option
-        what = f"tls: {source} {os.fspath(path)!r}"
+        what = _described(options, option)
         try:
             if not Path(path).is_file():
-                raise InvalidArgumentError(f"{what} is not a file")
-            contents.append(Path(path).read_bytes())
+                hint = "" if Path(path).exists() else unexpanded_hint(os.fspath(path))
+                raise InvalidArgumentError(f"{what} is not a file{hint}")
+            contents[option] = Path(path).read_bytes()
         except OSError as error:
             raise InvalidArgumentError(f"{what} can't be read: {error.strerror}") from error
     return contents
+
+
+def _pem_fault(options: TlsOptions, contents: dict[str, bytes], option: str) -> str | None:
+    """Explain why OpenSSL refused a file, if the cause is the way in which it was saved."""
+    content = contents.get(option, b"")
+    if b"B\0E\0G\0I\0N" in content:
+        return f"{_described(options, option)} is saved as UTF-16: save it as UTF-8"
+    if re.search(rb"(?m)^[ \t]+-----(BEGIN|END) ", content):
+        return f"{_described(options, option)} is indented: remove the white space before each line"
+    return None
 
 
 class Tls:

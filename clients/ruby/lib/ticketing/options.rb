@@ -26,7 +26,8 @@ module Ticketing
       @lazy = lazy
       @on_event = on_event
       @settings = {
-        endpoints: @endpoints, secret: @secret, fingerprint: checked_fingerprint(fingerprint),
+        endpoints: @endpoints, secret: @secret, secret_source: secret_source(secret),
+        fingerprint: checked_fingerprint(fingerprint),
         key_prefix: Arguments.key_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
         connect_for_ns: Arguments.whole_ms('connect_for', connect_for) * Core::NS_PER_MS,
         reply_timeout_ns: Arguments.positive_ms('reply_timeout', reply_timeout) * Core::NS_PER_MS,
@@ -68,6 +69,14 @@ module Ticketing
       secret = ENV.fetch('TICKETING_SECRET', '')
       path = Options.variable('TICKETING_SECRET_FILE')
       secret.empty? && path ? (@secret_file = SecretFile.new(path)).secret : secret
+    end
+
+    # Returns where the secret came from, as an error says it.
+    def secret_source(given)
+      return 'the option secret:, not from TICKETING_SECRET or a file' if given
+      return @secret_file.to_s if @secret_file
+
+      "TICKETING_SECRET#{', which overrides TICKETING_SECRET_FILE' if Options.variable('TICKETING_SECRET_FILE')}"
     end
 
     def checked_fingerprint(fingerprint)

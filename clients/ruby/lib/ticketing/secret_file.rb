@@ -40,6 +40,10 @@ module Ticketing
       read_again
     end
 
+    def to_s
+      @file.to_s
+    end
+
     # Updates {#secret}. Raises InvalidArgumentError if the file can't be used.
     def read_again
       @secret = first_secret
@@ -67,7 +71,7 @@ module Ticketing
       text = data.match?(/\A(?:\xff\xfe|\xfe\xff)/n) ? from_utf16(data) : data.sub(/\A\xef\xbb\xbf/n, '')
       text.split(/\r\n|\r|\n/n)
     rescue SystemCallError => e
-      raise InvalidArgumentError, "#{@file} can't be read: #{e.class.new.message}"
+      raise InvalidArgumentError, "#{@file} can't be read: #{@file.why(e)}"
     end
 
     def from_utf16(data)

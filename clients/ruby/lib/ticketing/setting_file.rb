@@ -25,6 +25,16 @@ module Ticketing
       File.binread(@path, limit) || ''.b
     end
 
+    # Says why a system call failed for this file, and points out a `~` or `$HOME` in its path.
+    def why(error)
+      text = error.class.new.message
+      word, rest = @path.scrub.match(%r{[/\\](~|\$HOME|\$\{HOME\})([/\\].*|\z)})&.captures if error.is_a?(Errno::ENOENT)
+      return text unless word
+
+      full = (Options.variable('HOME') || '/home/USER').b + rest.b
+      "#{text}; nothing expanded #{word}, so write the full path, such as #{full.force_encoding('UTF-8').inspect}"
+    end
+
     def to_s
       @description
     end

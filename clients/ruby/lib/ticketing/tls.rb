@@ -87,7 +87,7 @@ module Ticketing
     def using(*files)
       yield
     rescue SystemCallError, OpenSSL::OpenSSLError, ArgumentError => e
-      why = (e.is_a?(SystemCallError) ? e.class.new : e).message
+      why = e.is_a?(SystemCallError) ? files.first.why(e) : e.message
       raise InvalidArgumentError, "#{files.uniq.join(' with ')} can't be used: #{why}"
     end
 
@@ -96,15 +96,27 @@ module Ticketing
       file = @files[name]
       using(file) do
         data = file.read
-        next last if data == last&.data
-
-        case name
-        when :ca_file then Loaded.new(data, store(file, data))
-        when :cert_file then Loaded.new(data, OpenSSL::X509::Certificate.load(data))
         # Without a password, OpenSSL would ask for one on the terminal during a reconnect.
-        else Loaded.new(data, OpenSSL::PKey.read(data, last && ''))
-        end
+        data == last&.data ? last : Loaded.new(data, parse(name, data, last && ''))
       end
+    end
+
+    def parse(name, data, password)
+      case name
+      when :ca_file then store(@files[name], data)
+      when :cert_file then OpenSSL::X509::Certificate.load(data)
+      else OpenSSL::PKey.read(data, password)
+      end
+    rescue OpenSSL::OpenSSLError
+      fault = pem_fault(data)
+      fault ? raise(InvalidArgumentError, "#{@files[name]} #{fault}") : raise
+    end
+
+    # Explains why OpenSSL refused a file, if the cause is the way in which it was saved.
+    def pem_fault(data)
+      return 'is saved as UTF-16: save it as UTF-8' if data.include?("B\0E\0G\0I\0N")
+
+      'is indented: remove the white space before each line' if data.match?(/^[ \t]+-----(BEGIN|END) /n)
     end
 
     def use(loaded)

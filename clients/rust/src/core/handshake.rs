@@ -207,8 +207,11 @@ impl LinkContext<'_> {
             _ => Kind::Connection,
         };
         if reply.code == ERROR_AUTH_FAILED {
-            let advice = if self.settings.secret.is_empty() { "no secret is set: use" } else { "check" };
-            text += &format!(" ({advice} option secret, TICKETING_SECRET or TICKETING_SECRET_FILE)");
+            if self.settings.secret.is_empty() {
+                text += " (no secret is set: use option secret, TICKETING_SECRET or TICKETING_SECRET_FILE)";
+            } else {
+                text += &format!(" (the secret came from {})", self.settings.secret_source);
+            }
         }
         Ok(self.drop_link(Error::new(kind, text), now_ns))
     }

@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     pub(crate) seed: [u8; 16],
     pub(crate) labels: Labels,
     pub(crate) secret: Vec<u8>,
+    /// Where the secret comes from, as an error says it.
+    pub(crate) secret_source: String,
     pub(crate) fingerprint: Option<[u8; 32]>,
     pub(crate) key_prefix: Vec<u8>,
     pub(crate) defaults: AcquireOptions,

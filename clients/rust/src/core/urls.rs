@@ -41,29 +41,27 @@ impl Target {
     /// Parses a URL. Error messages include no part of the URL other than its scheme, because even
     /// an invalid URL may contain a password.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        let Some((scheme, rest)) = text.trim().split_once("://") else {
+        let text = text.trim().trim_start_matches('\u{feff}').trim_start();
+        if text.starts_with(['"', '\'', '`', '‘', '’', '“', '”']) {
+            return Err(Error::invalid("the URL is in quotes: remove them"));
+        }
+        let Some((scheme, rest)) = split_scheme(text) else {
             return Err(Error::invalid(format!("the URL has no scheme: use {URL_FORMS}")));
         };
-        let tls = match &*scheme.to_ascii_lowercase() {
+        let tls = match &*scheme {
             "ticketing" => false,
             "ticketings" => true,
             "ticketing+unix" => return parse_unix_path(rest),
-            other if other.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte)) => {
-                return Err(Error::invalid(format!("the URL begins with {other}://: use {URL_FORMS}")));
-            }
-            _ => return Err(Error::invalid(format!("the URL has no scheme: use {URL_FORMS}"))),
+            other => return Err(Error::invalid(format!("the URL begins with {other}://: use {URL_FORMS}"))),
         };
         if rest.contains('@') {
             return Err(Error::invalid(
                 "the URL contains a user or password: pass the secret as option secret or in TICKETING_SECRET",
             ));
         }
-        let rest = rest.strip_suffix('/').unwrap_or(rest);
-        if rest.contains(['/', '?', '#']) {
-            return Err(Error::invalid(format!("the URL has a path, a query or a fragment: use {URL_FORMS}")));
-        }
         let mut endpoints = Vec::new();
         for (at, part) in rest.split(',').map(str::trim).enumerate() {
+            let part = bare_address(part, at + 1, &scheme)?;
             let Some(endpoint) = parse_address(part, Some(DEFAULT_PORT as u16)) else {
                 return Err(Error::invalid(format!("address {} in the URL {}", at + 1, fault_of(part))));
             };
@@ -73,6 +71,31 @@ impl Target {
         }
         Ok(Self { endpoints, tls })
     }
+}
+
+/// Returns the scheme in lower case, and the text after its `://`.
+fn split_scheme(text: &str) -> Option<(String, &str)> {
+    let (scheme, rest) = text.split_once("://")?;
+    let is_scheme = scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
+    is_scheme.then(|| (scheme.to_ascii_lowercase(), rest))
+}
+
+/// Returns an address without its repeated scheme and its final slash. `number` counts from 1.
+fn bare_address<'a>(part: &'a str, number: usize, scheme: &str) -> Result<&'a str, Error> {
+    let address = match split_scheme(part).filter(|_| number > 1) {
+        None => part,
+        Some((again, address)) if again == scheme => address,
+        Some(_) => {
+            return Err(Error::invalid(format!(
+                "the URL mixes schemes: address {number} must begin with {scheme}:// like the first, or have no scheme"
+            )));
+        }
+    };
+    let address = address.strip_suffix('/').unwrap_or(address).trim();
+    if address.contains(['/', '?', '#']) {
+        return Err(Error::invalid(format!("the URL has a path, a query or a fragment: use {URL_FORMS}")));
+    }
+    Ok(address)
 }
 
 /// Says why an address is invalid, without repeating text that could be a password.
@@ -89,6 +112,9 @@ fn fault_of(address: &str) -> &'static str {
 }
 
 fn parse_unix_path(rest: &str) -> Result<Target, Error> {
+    if let Some(sign @ ('~' | '$')) = rest.chars().next() {
+        return Err(Error::invalid(format!("nothing expanded the {sign} in the URL: write the socket's full path")));
+    }
     match unescape(rest, |_| true).and_then(|path| String::from_utf8(path).ok()) {
         Some(path) if path.starts_with('/') && path.len() > 1 && !path.contains('\0') => {
             Ok(Target { endpoints: vec![Endpoint::Unix { path }], tls: false })

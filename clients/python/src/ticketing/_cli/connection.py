@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ticketing._clock import monotonic
-from ticketing._core.handshake import Handshake, Welcome, refusal, said
+from ticketing._core.handshake import Handshake, Welcome, said
 from ticketing._core.settings import CoreSettings
 from ticketing._core.urls import Endpoint
 from ticketing._transport import READ_BYTES, new_socket
@@ -83,7 +83,7 @@ class Connection:
             self._send(self._handshake.hello())
         reply = self._next_reply()
         if reply[0] == c.REPLY_ERROR:
-            raise refusal(reply[2], said(*reply[2:]), has_secret=bool(self._handshake.secret))
+            raise self._handshake.refusal(reply[2], said(*reply[2:]))
         if reply[0] != c.REPLY_WELCOME:
             raise Malformed("state", "the server sent no welcome")
         return self._handshake.check_welcome(*reply[1:])

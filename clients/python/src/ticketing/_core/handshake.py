@@ -108,6 +108,18 @@ class Handshake:
             raise Malformed("body", "a follower did not name a leader")
         return Welcome(role, keepalive_s, fingerprint, leader_endpoint(leader))
 
+    def refusal(self, code: int, text: str) -> TicketingError:
+        """Return the exception to raise for an error frame received during the handshake."""
+        kind = c.ERRORS[code][1]
+        if code == c.ERROR_AUTH_FAILED:
+            if not self.secret:
+                ways = "option `secret`, TICKETING_SECRET or TICKETING_SECRET_FILE"
+                return AuthError(f"auth_failed: no secret is set, but one is needed (use {ways})")
+            text += f" (the secret came from {self._settings.secret_source})"
+        if kind == "auth":
+            return AuthError(text)
+        return ProtocolError(text) if kind == "protocol" else ConnectionFailedError(text)
+
 
 def said(code: int, text: bytes) -> str:
     """Return a message that describes an error frame. Raise Malformed if the code is unknown."""
@@ -115,19 +127,6 @@ def said(code: int, text: bytes) -> str:
         raise Malformed("body", f"code {code} is unknown")
     name = c.ERRORS[code][0]
     return f"{name}: {sanitised(text)}" if text else name
-
-
-def refusal(code: int, text: str, *, has_secret: bool) -> TicketingError:
-    """Return the exception to raise for an error frame received during the handshake."""
-    kind = c.ERRORS[code][1]
-    if code == c.ERROR_AUTH_FAILED:
-        ways = "option `secret`, TICKETING_SECRET or TICKETING_SECRET_FILE"
-        if not has_secret:
-            return AuthError(f"auth_failed: no secret is set, but one is needed (use {ways})")
-        text += f" (check {ways})"
-    if kind == "auth":
-        return AuthError(text)
-    return ProtocolError(text) if kind == "protocol" else ConnectionFailedError(text)
 
 
 def leader_endpoint(leader: bytes) -> Endpoint | None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from ticketing._core.deadlines import NS_PER_MS, NS_PER_S, Deadlines
 from ticketing._core.effects import Connect, Disconnect, Effect
-from ticketing._core.handshake import Handshake, Welcome, leader_endpoint, refusal, said
+from ticketing._core.handshake import Handshake, Welcome, leader_endpoint, said
 from ticketing._core.outbox import Outbox
 from ticketing._core.rounds import Attempt, Backoff, Rounds
 from ticketing._core.scout import Scout, Suspect
@@ -431,8 +431,7 @@ class Link:
         _, request_id, code, _ = reply
         text = said(code, reply[3])
         if self.state is not LinkState.READY:
-            has_secret = bool(self._handshake.secret)
-            return self._drop(refusal(code, text, has_secret=has_secret), now_ns)
+            return self._drop(self._handshake.refusal(code, text), now_ns)
         if request_id:
             return reply
         if code == c.ERROR_NOT_SERVING:

@@ -34,6 +34,8 @@ class CoreSettings(NamedTuple):
     """The absolute path that `secret` was read from, if the driver can read it again."""
     try_timeout_ms: int | None = None
     """Replaces `reply_timeout_ms` for `inspect`, and for an acquire that doesn't wait."""
+    secret_source: str = "the option `secret`"
+    """Where `secret` came from, as an error says it."""
 
     def __repr__(self) -> str:
         return f"<CoreSettings of {self.label!r}>"  # error reports show variables, so no secret

@@ -14,6 +14,7 @@ FORMS = (
 )
 _PATH_BYTES_MAX = 107
 _SCHEME = r"[a-z][a-z0-9+.\-]*"
+_QUOTES = "\"'`\u2018\u2019\u201c\u201d"
 _HOST = re.compile(r"[A-Za-z0-9._\-]+", re.ASCII)
 
 
@@ -49,7 +50,10 @@ def parse_url(url: str) -> Target:
         raise InvalidArgumentError(
             f"the URL must be a string (got {type(url).__name__}): use {FORMS}"
         )
-    scheme, separator, rest = url.strip().partition("://")
+    url = url.strip().removeprefix("\ufeff").lstrip()
+    if url.startswith(tuple(_QUOTES)):
+        raise InvalidArgumentError("the URL is in quotes: remove them")
+    scheme, separator, rest = url.partition("://")
     scheme = scheme.lower()
     if "@" in url and scheme != "ticketing+unix":
         raise InvalidArgumentError(
@@ -64,6 +68,10 @@ def parse_url(url: str) -> Target:
         )
         raise InvalidArgumentError(f"the URL {got}: it must be one of {FORMS}")
     if scheme == "ticketing+unix":
+        if rest.startswith(("~", "$")):
+            raise InvalidArgumentError(
+                f"nothing expanded the {rest[0]} in the URL: write the socket's full path"
+            )
         path = _unquoted(rest)
         if not path.startswith("/") or path == "/" or "\0" in path:
             raise InvalidArgumentError("the URL has no absolute path, as in ticketing+unix:///path")
@@ -73,19 +81,33 @@ def parse_url(url: str) -> Target:
                 f" the limit is {_PATH_BYTES_MAX}"
             )
         return Target((Endpoint(path=path),))
-    rest = rest.removesuffix("/")
-    if any(char in rest for char in "/?#"):
+    parts = _addresses(rest, scheme)
+    if any(char in part for part in parts for char in "/?#"):
         raise InvalidArgumentError(
             f"the URL has a path, query or fragment: it must be one of {FORMS}"
         )
     endpoints: list[Endpoint] = []
-    for number, part in enumerate(rest.split(","), 1):
+    for number, part in enumerate(parts, 1):
         endpoint = parse_address(part.strip(), c.DEFAULT_PORT)
         if endpoint is None:
             raise InvalidArgumentError(f"endpoint {number} of the URL {_fault_of(part.strip())}")
         if endpoint not in endpoints:
             endpoints.append(endpoint)
     return Target(tuple(endpoints), tls=scheme == "ticketings")
+
+
+def _addresses(rest: str, scheme: str) -> list[str]:
+    """Split a list of endpoints, and drop each one's repeated scheme and final slash."""
+    parts = []
+    for number, part in enumerate(map(str.strip, rest.split(",")), 1):
+        again = re.match(f"({_SCHEME})://", part, re.IGNORECASE) if number > 1 else None
+        if again and again[1].lower() != scheme:
+            raise InvalidArgumentError(
+                f"the URL mixes schemes: endpoint {number} must begin with {scheme}:// like the"
+                " first, or have no scheme"
+            )
+        parts.append(part[again.end() if again else 0 :].removesuffix("/"))
+    return parts
 
 
 def _unquoted(text: str) -> str:

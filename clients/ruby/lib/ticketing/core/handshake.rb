@@ -80,9 +80,9 @@ module Ticketing
     end
 
     def explain_secret(text)
-      ways = 'the option secret:, TICKETING_SECRET or TICKETING_SECRET_FILE'
-      return "#{text} (check #{ways})" unless @secret.empty?
+      return "#{text} (the secret came from #{@settings.secret_source})" unless @secret.empty?
 
+      ways = 'the option secret:, TICKETING_SECRET or TICKETING_SECRET_FILE'
       "auth_failed: no secret is set, but the server needs one (use #{ways})"
     end
   end

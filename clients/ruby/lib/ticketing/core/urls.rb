@@ -19,13 +19,15 @@ module Ticketing
             'or ticketing+unix:///path'
     HOST = /\A[A-Za-z0-9._-]+\z/
     ADDRESS = /\A(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]+))(?::(\d{1,5}))?\z/
-    private_constant :FORMS, :HOST, :ADDRESS
+    WITH_SCHEME = %r{\A([A-Za-z0-9+.-]+)://(.*)\z}m
+    QUOTE = /\A(?:["'`]|\xe2\x80[\x98\x99\x9c\x9d])/n
+    private_constant :FORMS, :HOST, :ADDRESS, :WITH_SCHEME, :QUOTE
 
     module_function
 
     # Returns the URL's endpoints in order, and whether to use TLS.
     def parse(url)
-      scheme, found, rest = url.is_a?(String) ? url.b.strip.partition('://') : ['', '', '']
+      scheme, found, rest = url.is_a?(String) ? trimmed(url).partition('://') : ['', '', '']
       scheme = scheme.downcase
       refuse('the URL does not begin with a scheme') if found.empty? || !scheme.delete('+').match?(HOST)
       unless %w[ticketing ticketings ticketing+unix].include?(scheme)
@@ -34,7 +36,7 @@ module Ticketing
       refuse('the URL has a query or a fragment') if rest.match?(/[?#]/n)
       return [[unix_endpoint(rest)], false] if scheme == 'ticketing+unix'
 
-      [endpoints(rest), scheme == 'ticketings']
+      [endpoints(rest, scheme), scheme == 'ticketings']
     end
 
     # Parses `host:port` or `[v6]:port`, returning nil if the text is invalid. The port is required
@@ -59,15 +61,30 @@ module Ticketing
       false
     end
 
-    def endpoints(rest)
+    def trimmed(url)
+      text = url.b.strip.delete_prefix("\ufeff".b).strip
+      raise InvalidArgumentError, 'the URL is in quotes: remove them' if text.match?(QUOTE)
+
+      text
+    end
+
+    def endpoints(rest, scheme)
       if rest.include?('@')
         raise InvalidArgumentError, 'the URL contains a user or password: set the secret with the option ' \
                                     'secret: or in TICKETING_SECRET'
       end
-      rest = rest.delete_suffix('/')
-      refuse('the URL has a path') if rest.include?('/')
-      parts = rest.empty? ? [''] : rest.split(',', -1).map(&:strip)
+      parts = rest.empty? ? [''] : rest.split(',', -1).each_with_index.map { |part, at| bare(part.strip, at, scheme) }
+      refuse('the URL has a path') if parts.any? { |part| part.include?('/') }
       parts.each_with_index.map { |part, at| address(part, Constants::DEFAULT_PORT) || bad_address(part, at) }.uniq
+    end
+
+    # Returns an address without its repeated scheme and its final slash.
+    def bare(part, index, scheme)
+      again, address = part.match(WITH_SCHEME)&.captures if index.positive?
+      return (address || part).delete_suffix('/').strip if again.nil? || again.casecmp?(scheme)
+
+      raise InvalidArgumentError, "the URL mixes schemes: address #{index + 1} must begin with #{scheme}:// like the " \
+                                  'first, or have no scheme'
     end
 
     def bad_address(part, index)
@@ -85,6 +102,10 @@ module Ticketing
     end
 
     def unix_endpoint(rest)
+      if rest.start_with?('~', '$')
+        raise InvalidArgumentError, "nothing expanded the #{rest[0]} in the URL: write the socket's full path"
+      end
+
       path = rest.gsub(/%(\h\h)/n) { Regexp.last_match(1).hex.chr }
       return Endpoint.new(nil, nil, path) if path.match?(%r{\A/[^\0]+\z}n) && !rest.match?(/%(?!\h\h)/n)
 

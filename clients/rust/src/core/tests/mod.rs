@@ -65,6 +65,7 @@ impl Rig {
             seed: *b"0123456789abcdef",
             labels: Labels::from_name("test"),
             secret: SECRET.to_vec(),
+            secret_source: "the test".into(),
             fingerprint: None,
             key_prefix: Vec::new(),
             defaults: AcquireOptions::default(),

@@ -431,6 +431,9 @@ public final class ClientBuilder {
                 clientId != null ? clientId : random.nextLong(),
                 seed != null ? seed : drawn,
                 labels != null ? labels : Labels.of(nameOrDefault(), VERSION),
+                secret != null
+                        ? "the option secret(), not from TICKETING_SECRET or a file"
+                        : environment.secretSource(),
                 fingerprint,
                 keyPrefix,
                 defaults.terms(),

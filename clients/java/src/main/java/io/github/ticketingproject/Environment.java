@@ -28,12 +28,27 @@ record Environment(UnaryOperator<String> variables) {
 
     /** Returns a supplier of the secret, which is empty if neither of its variables is set. */
     Supplier<byte[]> secret(Log log) {
-        String value = Objects.requireNonNullElse(variables.apply("TICKETING_SECRET"), "");
+        String value = secretVariable();
         Path file = value.isEmpty() ? path("TICKETING_SECRET_FILE") : null;
         if (file != null) {
             return SecretFile.follow(file, log);
         }
         byte[] secret = Arguments.secret(value.getBytes(StandardCharsets.UTF_8));
         return () -> secret;
+    }
+
+    /** Returns where {@link #secret} takes the secret from, as an error says it. */
+    String secretSource() {
+        String file = text("TICKETING_SECRET_FILE", null);
+        if (file == null) {
+            return "TICKETING_SECRET";
+        }
+        return secretVariable().isEmpty()
+                ? "TICKETING_SECRET_FILE " + file
+                : "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE";
+    }
+
+    private String secretVariable() {
+        return Objects.requireNonNullElse(variables.apply("TICKETING_SECRET"), "");
     }
 }

@@ -164,10 +164,16 @@ final class PemFiles {
         return store;
     }
 
+    /** Undoes indentation and UTF-16, which only adds a NUL to each character of PEM. */
+    private static String plainText(byte[] content) {
+        String text = new String(content, StandardCharsets.ISO_8859_1);
+        return text.replace("\0", "").replaceAll("(?m)^[ \\t]+", "");
+    }
+
     private static Collection<? extends Certificate> certificates(
             SettingFile file, byte[] content) {
         // A file may hold the key as well, which Java's parser would refuse.
-        Matcher block = CERTIFICATE.matcher(new String(content, StandardCharsets.ISO_8859_1));
+        Matcher block = CERTIFICATE.matcher(plainText(content));
         String blocks = block.results().map(MatchResult::group).collect(Collectors.joining("\n"));
         byte[] bytes = blocks.isEmpty() ? content : blocks.getBytes(StandardCharsets.ISO_8859_1);
         try {
@@ -184,7 +190,7 @@ final class PemFiles {
     }
 
     private static PrivateKey privateKey(SettingFile file, byte[] content) {
-        Matcher found = KEY.matcher(new String(content, StandardCharsets.ISO_8859_1));
+        Matcher found = KEY.matcher(plainText(content));
         if (!found.find()) {
             String why =
                     "it contains no unencrypted key in PKCS #8 form (BEGIN PRIVATE KEY):"

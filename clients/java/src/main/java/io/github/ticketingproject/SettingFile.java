@@ -8,9 +8,14 @@ import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
 import java.nio.file.attribute.BasicFileAttributes;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /** A file that a setting names. Errors give the file's purpose, its path and the cause. */
 final class SettingFile {
+    private static final Pattern HOME =
+            Pattern.compile("[/\\\\](~|\\$HOME|\\$\\{HOME})([/\\\\].*|$)");
+
     private final String purpose;
     private final Path path;
     private final int mebibytesMax;
@@ -41,12 +46,23 @@ final class SettingFile {
             onlyContent = isRegular ? null : content;
             return content;
         } catch (NoSuchFileException e) {
-            throw unusable("it does not exist", e);
+            throw unusable("it does not exist" + unexpandedHint(), e);
         } catch (AccessDeniedException e) {
             throw unusable("permission denied", e);
         } catch (IOException e) {
             throw unusable(e.getMessage(), e);
         }
+    }
+
+    /** Returns advice for a missing file, if its path has {@code ~} or {@code $HOME}. */
+    private String unexpandedHint() {
+        Matcher found = HOME.matcher(path.toString());
+        if (!found.find()) {
+            return "";
+        }
+        String home = new Environment(System::getenv).text("HOME", "/home/USER");
+        String advice = ", so write the full path, such as " + home + found.group(2);
+        return "; nothing expanded " + found.group(1) + advice;
     }
 
     private byte[] content() throws IOException {

@@ -77,7 +77,7 @@ class SettingsTest {
                                             "TICKETING_SECRET_FILE",
                                             file.toString()))
                             .url(url);
-            assertSays("(check", fails(Kind.AUTH, spaced::build));
+            assertSays("came from TICKETING_SECRET,", fails(Kind.AUTH, spaced::build));
             spaced.secret("0123456789abcdef").build().close();
             assertSays("no secret is set", fails(Kind.AUTH, builder(Map.of()).url(url)::build));
         }

@@ -88,8 +88,10 @@ final class Handshake {
     /** Returns the failure for an error that the server sent instead of its welcome. */
     Failure refusal(Reply error) {
         String text = Replies.said(error);
-        if (error.code() == ERROR_AUTH_FAILED) {
-            text += secret.length == 0 ? " (no secret is set: use " : " (check ";
+        if (error.code() == ERROR_AUTH_FAILED && secret.length > 0) {
+            text += " (the secret came from " + core.settings.secretSource() + ")";
+        } else if (error.code() == ERROR_AUTH_FAILED) {
+            text += " (no secret is set: use ";
             text += "the option secret(), TICKETING_SECRET or TICKETING_SECRET_FILE)";
         }
         Kind kind =

@@ -5,6 +5,7 @@ import java.util.List;
 /**
  * The core's configuration. All values have already been validated.
  *
+ * @param secretSource where the secret comes from, as an error says it
  * @param fingerprint the required cluster fingerprint, or null to accept any cluster
  * @param observed whether an event hook is set
  */
@@ -13,6 +14,7 @@ public record Settings(
         long clientId,
         byte[] seed,
         Labels labels,
+        String secretSource,
         byte[] fingerprint,
         byte[] keyPrefix,
         Terms defaults,

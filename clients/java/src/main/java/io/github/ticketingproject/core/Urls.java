@@ -22,10 +22,16 @@ public final class Urls {
     private static final String FORMS =
             ": use ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port"
                     + " (TLS) or ticketing+unix:///path";
-    private static final Pattern SCHEME = Pattern.compile("[A-Za-z0-9+._-]+");
     private static final Pattern HOST = Pattern.compile("[A-Za-z0-9._-]+");
     private static final Pattern ADDRESS =
             Pattern.compile("(?:\\[([0-9A-Fa-f:.]+)]|([A-Za-z0-9._-]+))(?::([0-9]{1,5}))?");
+
+    private static final Pattern WITH_SCHEME = Pattern.compile("(?s)([A-Za-z0-9+._-]+)://(.*)");
+
+    /** In the POSIX locale, Java reads each of the three bytes of a variable's mark as U+FFFD. */
+    private static final Pattern BYTE_ORDER_MARK = Pattern.compile("^(?:\\uFEFF|\\uFFFD{3})");
+
+    private static final Pattern QUOTE = Pattern.compile("[\"'`\\u2018\\u2019\\u201C\\u201D]");
 
     private Urls() {}
 
@@ -33,47 +39,63 @@ public final class Urls {
     public record Target(List<Endpoint> endpoints, boolean tls) {}
 
     public static Target parse(String given) {
-        String url = given.strip();
-        int end = url.indexOf("://");
-        if (end < 0 || !SCHEME.matcher(url.substring(0, end)).matches()) {
+        String url = BYTE_ORDER_MARK.matcher(given.strip()).replaceFirst("").strip();
+        if (QUOTE.matcher(url).lookingAt()) {
+            throw Arguments.invalid("the URL is in quotes: remove them");
+        }
+        Matcher parts = WITH_SCHEME.matcher(url);
+        if (!parts.matches()) {
             throw Arguments.invalid("the URL does not begin with a scheme" + FORMS);
         }
-        String scheme = url.substring(0, end).toLowerCase(Locale.ROOT);
+        String scheme = parts.group(1).toLowerCase(Locale.ROOT);
         if (!List.of("ticketing", "ticketings", "ticketing+unix").contains(scheme)) {
             throw Arguments.invalid("the URL begins with " + scheme + "://" + FORMS);
         }
-        String rest = url.substring(end + 3);
+        String rest = parts.group(2);
         if (rest.contains("?") || rest.contains("#")) {
             throw Arguments.invalid("the URL has a query or a fragment" + FORMS);
         }
         if (scheme.equals("ticketing+unix")) {
             return new Target(List.of(new Endpoint(null, 0, unixPath(rest))), false);
         }
-        return new Target(endpoints(rest), scheme.equals("ticketings"));
+        return new Target(endpoints(rest, scheme), scheme.equals("ticketings"));
     }
 
-    private static List<Endpoint> endpoints(String text) {
+    private static List<Endpoint> endpoints(String text, String scheme) {
         if (text.contains("@")) {
             throw Arguments.invalid(
                     "the URL contains a user or password: set the secret with the option secret()"
                             + " or in TICKETING_SECRET");
         }
-        String addresses = text.endsWith("/") ? text.substring(0, text.length() - 1) : text;
-        if (addresses.contains("/")) {
-            throw Arguments.invalid("the URL has a path" + FORMS);
-        }
         List<Endpoint> endpoints = new ArrayList<>();
-        for (String spaced : addresses.split(",", -1)) {
-            String part = spaced.strip();
+        int number = 0;
+        for (String spaced : text.split(",", -1)) {
+            number++;
+            String part = bareAddress(spaced.strip(), number, scheme);
             Endpoint endpoint = address(part, ConstantsGen.DEFAULT_PORT);
             if (endpoint == null) {
-                throw Arguments.invalid(wrongAddress(endpoints.size() + 1, part));
+                throw Arguments.invalid(wrongAddress(number, part));
             }
             if (!endpoints.contains(endpoint)) {
                 endpoints.add(endpoint);
             }
         }
         return endpoints;
+    }
+
+    /** Returns an address without its repeated scheme and its final slash. */
+    private static String bareAddress(String part, int number, String scheme) {
+        Matcher again = WITH_SCHEME.matcher(part);
+        boolean isRepeated = number > 1 && again.matches();
+        if (isRepeated && !again.group(1).equalsIgnoreCase(scheme)) {
+            String advice = " must begin with " + scheme + ":// like the first, or have no scheme";
+            throw Arguments.invalid("the URL mixes schemes: address " + number + advice);
+        }
+        String address = (isRepeated ? again.group(2) : part).replaceFirst("/$", "").strip();
+        if (address.contains("/")) {
+            throw Arguments.invalid("the URL has a path" + FORMS);
+        }
+        return address;
     }
 
     private static String wrongAddress(int number, String part) {
@@ -119,6 +141,10 @@ public final class Urls {
     }
 
     private static String unixPath(String text) {
+        if (text.startsWith("~") || text.startsWith("$")) {
+            String advice = " in the URL: write the socket's full path";
+            throw Arguments.invalid("nothing expanded the " + text.charAt(0) + advice);
+        }
         String path = null;
         try {
             ByteBuffer bytes = ByteBuffer.wrap(unescape(text));

@@ -64,6 +64,7 @@ final class Rig implements Effects {
                                 1,
                                 new byte[16],
                                 Labels.given("é t"),
+                                "the test",
                                 null,
                                 new byte[0],
                                 Terms.NONE,
