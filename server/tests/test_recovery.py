@@ -214,5 +214,5 @@ class TestReturningMajority:
         recover(cluster.path(0), "--restart-grace", "0")
         self.grant(cluster)
         card = Hello.card
-        monkeypatch.setattr(Hello, "card", lambda hello: card(hello._replace(more=None)))
+        monkeypatch.setattr(Hello, "card", lambda hello: card(hello._replace(extras=None)))
         self.assert_successor_gives_way(cluster)

@@ -239,7 +239,7 @@ class Cluster:
 
     def _meet(self, host: ClusterHost, hello: PeerHello) -> None:
         """Let a node meet one of another cluster. If it exits, nothing restarts it."""
-        theirs = None if hello.more is None else hello.more.succession
+        theirs = None if hello.extras is None else hello.extras.succession
         if host.node.successor.why_stop(hello.slot, hello.cluster_id, theirs):
             self.world.count("node stopped for another cluster")
             self.stays_down.add(host.slot)

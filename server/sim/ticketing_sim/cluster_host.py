@@ -329,7 +329,7 @@ class ClusterHost(Host):
             return
         self.node.snapshot_made(index, checksum, file, now_ns)
 
-    def keep_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
+    def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.Machine`."""
         self.world.count("snapshot made")
         self._put(_Write([], None, (snapshot, file, base_index)))
@@ -393,7 +393,7 @@ class ClusterHost(Host):
             for save in write.saves:
                 durable.take(save)
             if write.snapshot is not None:
-                self._interpreter.kept(write.snapshot[0])
+                self._interpreter.snapshot_stored(write.snapshot[0])
                 durable.snapshot_index = max(durable.snapshot_index, write.snapshot[0].index)
         numbers = [save.number for write in group for save in write.saves]
         if numbers:

@@ -205,7 +205,7 @@ class Host:
     def save(self, save: Save, install: bytes | None) -> None:
         self.unsynced.append((save, install))
 
-    def keep_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
+    def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         self.disk.snapshot, self.disk.file = snapshot, file
         self.disk.entries = {i: e for i, e in self.disk.entries.items() if i > base_index}
 

@@ -50,7 +50,7 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
         ("send", ONE),
         ("send_snapshot", install),
         ("save", save, b"installed"),
-        ("keep_snapshot", snapshot(5), b"own", 4),
+        ("store_snapshot", snapshot(5), b"own", 4),
         ("reconnect", 6),
         ("reconnect", 7),
         ("make_snapshot", 8),
@@ -78,10 +78,10 @@ def test_the_file_of_an_own_snapshot_is_there_until_it_is_on_disk() -> None:
     interpreter = Interpreter(Recorder())
     for index in (5, 7):
         interpreter.carry_out(NodeEffects(compacted=Compacted(snapshot(index), b"%d" % index)))
-    interpreter.kept(snapshot(5))
+    interpreter.snapshot_stored(snapshot(5))
     assert interpreter.file_of(snapshot(5)) is None
     assert interpreter.file_of(snapshot(7)) == b"7"
-    interpreter.kept(snapshot(7))
+    interpreter.snapshot_stored(snapshot(7))
     assert interpreter.file_of(snapshot(7)) is None
 
 

@@ -22,7 +22,7 @@ from ticketing_server.table.batches import Run, TurnRun
 from ticketing_server.table.interface import WORK_MAX
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
-from ticketing_server.table.python.work import afford
+from ticketing_server.table.python.work import fit_to_budget
 from ticketing_spec.codec import encode
 
 SECOND = 1_000_000_000
@@ -196,7 +196,7 @@ def test_requests_that_each_fill_an_entry_do_not_starve_a_quiet_client(
         )
     for link in links[1 : 1 + attackers]:
         cancels = frames(link, (pack(">BH", wire.CANCEL, 17) + bytes(16) + b"k") * 100)
-        assert afford(table, link, cancels.commands, 1)[1] > WORK_MAX
+        assert fit_to_budget(table, link, cancels.commands, 1)[1] > WORK_MAX
         queue.add(cancels)
     quiet = Link(0, 99, b"client99")
     queue.add(frames(quiet, acquire(1)))
@@ -233,9 +233,9 @@ def test_what_requests_cost_follows_from_the_table() -> None:
     assert ticket is not None
     release: Command = (wire.RELEASE, bytes(8), ticket.token, keys[0])
     cancel: Command = (wire.CANCEL, bytes(8), waiting[0][1], keys[0])
-    assert afford(table, link, [release, cancel], 9_999) == (2, 1 + 16 * 17 + 1 + 16)
-    assert afford(table, link, [release, cancel], 99) == (1, 1 + 16 * 17)
-    assert afford(table, link, [ask(99, *keys)] * 9, 33) == (2, 38)
+    assert fit_to_budget(table, link, [release, cancel], 9_999) == (2, 1 + 16 * 17 + 1 + 16)
+    assert fit_to_budget(table, link, [release, cancel], 99) == (1, 1 + 16 * 17)
+    assert fit_to_budget(table, link, [ask(99, *keys)] * 9, 33) == (2, 38)
 
 
 def test_one_read_that_is_larger_is_an_entry() -> None:

@@ -116,9 +116,9 @@ def hello_of(opening: Values, card: Values) -> Hello:
     if extras := card.get("extras"):
         more = CardExtras(extras["restart_grace_ms"], values.succession(extras["succession"]))
     return Hello(
-        channel=BULK, pair=opening["pair"], nonce=opening["nonce"], more=more,
+        channel=BULK, pair=opening["pair"], nonce=opening["nonce"],
         table_versions=(card["min_table_version"], card["max_table_version"]),
-        **{name: value for name, value in card.items() if name in Hello._fields},
+        **{name: value for name, value in card.items() if name in Hello._fields} | {"extras": more},
     )  # fmt: skip
 
 

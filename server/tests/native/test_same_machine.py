@@ -101,7 +101,7 @@ class Pair:
                 if op not in INTERNAL:
                     kind = COMMANDS if isinstance(tail, tuple) else FRAMES
                     run = TurnRun(link, kind, encoded(command), [command])
-                    assert native.afford(run, 1) == python.afford(run, 1)
+                    assert native.fit_to_budget(run, 1) == python.fit_to_budget(run, 1)
 
     def compare_reports(self) -> None:
         """Compare the data that the replicas expose for inspection."""

@@ -140,12 +140,12 @@ impl PyTable {
     /// Decide how many of the requests in `body` to accept, and return that number and their total
     /// cost. `room` is the remaining work budget. The last accepted request may take the total over
     /// budget.
-    fn afford(&mut self, client: &[u8], kind: u8, body: &[u8], room: usize) -> PyResult<(usize, usize)> {
+    fn fit_to_budget(&mut self, client: &[u8], kind: u8, body: &[u8], room: usize) -> PyResult<(usize, usize)> {
         self.change(|table, batch| {
             batch.clear();
             batch.data.extend_from_slice(body);
             batch.add(0, kind, 0, body.len(), true)?;
-            Ok(table.afford(wire::u64_at(client, 0), &batch.commands, body, room))
+            Ok(table.fit_to_budget(wire::u64_at(client, 0), &batch.commands, body, room))
         })?
         .map_err(|problem: String| PyValueError::new_err(problem))
     }
@@ -343,7 +343,7 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 6;
+    const INTERFACE: u32 = 7;
 
     #[pymodule_export]
     use super::inspect::{counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, slot_of, waiters};

@@ -12,7 +12,7 @@ impl Table {
     /// Decide how many of a client's commands to accept, and return that number and their total
     /// cost. `room` is the remaining work budget. The last accepted command may take the total over
     /// budget.
-    pub fn afford(&self, client: u64, commands: &[Command], data: &[u8], room: usize) -> (usize, usize) {
+    pub fn fit_to_budget(&self, client: u64, commands: &[Command], data: &[u8], room: usize) -> (usize, usize) {
         let (mut count, mut cost) = (0, 0);
         for command in commands {
             count += 1;

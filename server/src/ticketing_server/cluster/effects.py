@@ -40,10 +40,10 @@ class Machine(Protocol):
         If `save` includes a snapshot, `install` holds the contents of the snapshot file.
         """
 
-    def keep_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
+    def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """Write a locally created snapshot, then delete the log up to `base_index`.
 
-        `Interpreter.kept` must be called once the file is on disk.
+        `Interpreter.snapshot_stored` must be called once the file is on disk.
         """
 
     def make_snapshot(self, index: int) -> None:
@@ -81,7 +81,7 @@ class Interpreter:
 
         They are queued in the same order as the writes.
         """
-        self._unkept: Compacted | None = None
+        self._unstored: Compacted | None = None
         """The snapshot that this node has created but not yet written to disk, if any."""
 
     def carry_out(self, effects: NodeEffects) -> None:
@@ -104,13 +104,13 @@ class Interpreter:
             if save.snapshot is not None:
                 if effects.install is None:
                     raise AssertionError(f"no file for the snapshot of entry {save.snapshot.index}")
-                self._unkept = None
+                self._unstored = None
             machine.save(save, effects.install)
         if effects.after_sync:
             self._waiting.append(_Waiting(effects.after, effects.after_sync))
         if effects.compacted is not None:
-            self._unkept = effects.compacted
-            machine.keep_snapshot(*effects.compacted, effects.base_index)
+            self._unstored = effects.compacted
+            machine.store_snapshot(*effects.compacted, effects.base_index)
         for node_id in effects.reconnect:
             machine.reconnect(node_id)
         if effects.make_snapshot is not None:
@@ -130,13 +130,13 @@ class Interpreter:
             for message in waiting.popleft().messages:
                 self._machine.send(message)
 
-    def kept(self, snapshot: Snapshot) -> None:
+    def snapshot_stored(self, snapshot: Snapshot) -> None:
         """Free the in-memory copy of a snapshot file now that it is on disk."""
-        if self._unkept is not None and self._unkept.snapshot == snapshot:
-            self._unkept = None
+        if self._unstored is not None and self._unstored.snapshot == snapshot:
+            self._unstored = None
 
     def file_of(self, snapshot: Snapshot) -> bytes | None:
         """Return a snapshot file's contents if they are still in memory, otherwise None."""
-        if self._unkept is not None and self._unkept.snapshot == snapshot:
-            return self._unkept.file
+        if self._unstored is not None and self._unstored.snapshot == snapshot:
+            return self._unstored.file
         return None

@@ -16,7 +16,7 @@ _WORD_BYTES = 8
 _FOUNDING_INDEX = 1
 _FOUNDER = 0
 """Only the node in this slot may create a cluster. Otherwise, two nodes could each create one."""
-_TELL_AGAIN_NS = 1_000_000_000
+_RESEND_NS = 1_000_000_000
 """How long to wait before resending the first log entry, in case it was lost."""
 
 
@@ -40,7 +40,7 @@ class Membership:
         self._entropy = entropy
         self._met = settings.cluster_id
         """The id of the cluster that this node belongs to or has contacted, if any."""
-        self._uninformed: dict[int, int] = {}
+        self._founding_due_ns: dict[int, int] = {}
         """Maps each connected node with an empty log to the time when it should next be sent the
         cluster's first log entry."""
         self._was_voter = False
@@ -97,15 +97,15 @@ class Membership:
         # A peer can have a cluster id but no log, if it stopped after saving the id and before
         # saving the first entry.
         if hello.is_empty:
-            self._uninformed[hello.node_id] = now_ns
+            self._founding_due_ns[hello.node_id] = now_ns
         else:
-            self._uninformed.pop(hello.node_id, None)
+            self._founding_due_ns.pop(hello.node_id, None)
         self._let_join(hello, now_ns)
 
     def down(self, node: int) -> None:
         """Record that a peer has disconnected."""
         self.hellos.pop(node, None)
-        self._uninformed.pop(node, None)
+        self._founding_due_ns.pop(node, None)
         self._raft.unreachable(node)
         self._raft.leave(node)
 
@@ -172,7 +172,7 @@ class Membership:
             self._met = founded.cluster_id
             self._on_founded(file)
 
-    def tell(self, now_ns: int) -> list[Found | InstallSnapshot]:
+    def founding_messages(self, now_ns: int) -> list[Found | InstallSnapshot]:
         """Create the cluster if all nodes are ready, and return the messages to send.
 
         These messages deliver the first log entry to members whose logs are still empty. Normally,
@@ -180,7 +180,7 @@ class Membership:
         because members with empty logs can't help to elect a leader.
         """
         settings, raft = self._settings, self._raft
-        if settings.is_durable_alone or not (self._uninformed or raft.is_empty):
+        if settings.is_durable_alone or not (self._founding_due_ns or raft.is_empty):
             return []
         if settings.slot != _FOUNDER:
             if raft.configuration.holder(_FOUNDER) in self.hellos:
@@ -188,14 +188,14 @@ class Membership:
         elif self.is_empty and not self._met:
             self._found_together(now_ns)
         first = raft.snapshot if raft.snapshot and raft.snapshot.index == _FOUNDING_INDEX else None
-        if not self._uninformed or not self.cluster_id or (raft.log.base_index and not first):
+        if not self._founding_due_ns or not self.cluster_id or (raft.log.base_index and not first):
             return []
         voters = raft.configuration.voters
-        due = [node for node, at_ns in self._uninformed.items() if at_ns <= now_ns]
+        due = [node for node, at_ns in self._founding_due_ns.items() if at_ns <= now_ns]
         recipients = sorted(node for node in due if node in voters)
         if not recipients:
             return []
-        self._uninformed.update(dict.fromkeys(recipients, now_ns + _TELL_AGAIN_NS))
+        self._founding_due_ns.update(dict.fromkeys(recipients, now_ns + _RESEND_NS))
         if first is not None and raft.log.base_index:
             # An older release takes this for a leader's snapshot, which has the same effect.
             return [
@@ -220,7 +220,7 @@ class Membership:
         self._met = cluster_id
         # Only the founder is sure to see all members. The first leader may not.
         configuration, version = Configuration(cluster_id, members, slots), self.table_version()
-        asked = [hello.more.restart_grace_ms for hello in self.hellos.values() if hello.more]
+        asked = [hello.extras.restart_grace_ms for hello in self.hellos.values() if hello.extras]
         if grace_ms := max([self._settings.restart_grace_ms, *asked]):
             self.found_with(*paused_start(configuration, version, grace_ms), now_ns)
         else:

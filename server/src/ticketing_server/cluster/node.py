@@ -108,9 +108,9 @@ class ClusterNode(Serving):
             self.raft, self.replica, policy or SnapshotPolicy(), len(snapshot or b""),
             (settings.slot, settings.slots),
         )  # fmt: skip
-        self._arrived: bytes | None = None
+        self._file_to_install: bytes | None = None
         """The latest snapshot file from the leader, held until it is handed to the driver."""
-        self._not_taken: set[int] = set()
+        self._refused_while_full: set[int] = set()
         """The ids of the peers that sent a snapshot while this node's disk was full."""
         self._reconnect: set[int] = set()
         self._advertised_id = b""
@@ -120,7 +120,7 @@ class ClusterNode(Serving):
         """The slot and term of the last leader that this node reported in its event log."""
         self.members.found_alone(now_ns)
         self._advertise(self._leader_info, self.cluster_id)
-        self._look_who_leads(now_ns)
+        self._update_leader(now_ns)
 
     # Called by the driver
 
@@ -128,7 +128,7 @@ class ClusterNode(Serving):
         """Handle a message from an authenticated peer in the same cluster."""
         self.raft.step(message, now_ns)
 
-    def needs(self, message: InstallSnapshot) -> bool:
+    def needs_snapshot(self, message: InstallSnapshot) -> bool:
         """Return whether this node needs the offered snapshot and has disk space for it."""
         return not self.raft.is_full and message.snapshot.index > self.raft.commit
 
@@ -144,8 +144,8 @@ class ClusterNode(Serving):
         snapshot. If the disk is full, this node reconnects once space is available.
         """
         if self.raft.is_full:
-            self._not_taken.add(message.sender)
-        if not self.needs(message):
+            self._refused_while_full.add(message.sender)
+        if not self.needs_snapshot(message):
             if message.term != FOUNDING_TERM:
                 self.raft.step(message, now_ns)
             return
@@ -164,7 +164,7 @@ class ClusterNode(Serving):
         applied = self.raft.applied
         self.raft.step(message, now_ns)
         if self.raft.applied != applied:
-            self._arrived = file
+            self._file_to_install = file
             self._install(replica, len(file))
 
     def found(self, message: Found, now_ns: int) -> None:
@@ -174,8 +174,8 @@ class ClusterNode(Serving):
     def peer_up(self, hello: PeerHello, now_ns: int) -> None:
         """Record that a peer has connected, or has updated the details in its hello message."""
         self.members.up(hello, now_ns)
-        if hello.more is not None:
-            self.successor.learn(hello.more.succession, self.members.met)
+        if hello.extras is not None:
+            self.successor.learn(hello.extras.succession, self.members.met)
 
     def peer_down(self, node_id: int, now_ns: int) -> None:
         """Record that a peer has disconnected. Messages in flight may be lost."""
@@ -207,8 +207,8 @@ class ClusterNode(Serving):
         self.raft.disk_full(is_full=is_full, now_ns=now_ns)
         self._snapshots.disk_full(is_full)
         if not is_full:
-            self._reconnect |= self._not_taken
-            self._not_taken.clear()
+            self._reconnect |= self._refused_while_full
+            self._refused_while_full.clear()
         if is_full and self._is_alone:
             self._refuse_queued()
 
@@ -248,7 +248,7 @@ class ClusterNode(Serving):
 
     @property
     def _is_up_to_date(self) -> bool:
-        return 0 < self._leading == self.replica.term
+        return 0 < self._leading_term == self.replica.term
 
     @property
     def needs_turn(self) -> bool:
@@ -259,7 +259,7 @@ class ClusterNode(Serving):
         """
         raft = self.raft
         if raft.role == FOLLOWER:
-            return bool(self._leading or raft.leader is None or raft.has_output)
+            return bool(self._leading_term or raft.leader is None or raft.has_output)
         is_steady = self._leader_info.role == c.ROLE_LEADER and not self._tick_waits
         return not is_steady or raft.has_output or bool(self._backlog) or self._has_to_propose()
 
@@ -302,9 +302,9 @@ class ClusterNode(Serving):
             self._do_timers(now_ns)
         raft = self.raft
         raft.tick(now_ns)
-        self._look_who_leads(now_ns)
-        founded = self.members.tell(now_ns)
-        if self._leading:
+        self._update_leader(now_ns)
+        founded = self.members.founding_messages(now_ns)
+        if self._leading_term:
             self._propose(now_ns)
             if self._term_version < self.settings.table_version:
                 self._versions.raise_if_possible(self._term_version, now_ns)
@@ -312,7 +312,7 @@ class ClusterNode(Serving):
         self._backlog += effects.committed
         self._effects = NodeEffects(
             effects.save, (*founded, *effects.now), tuple(effects.after_sync), effects.after,
-            self._arrived,
+            self._file_to_install,
         )  # fmt: skip
         if self._reconnect:
             self._effects = self._effects._replace(reconnect=tuple(sorted(self._reconnect)))
@@ -321,12 +321,12 @@ class ClusterNode(Serving):
             self.before_applying()
             self._apply_backlog()
         self.readiness.update(self.replica.index)
-        self._add_effects(self._snapshots.go_on())
-        self._arrived = None
+        self._add_effects(self._snapshots.advance())
+        self._file_to_install = None
         self.now_ns = raft.cluster_time(now_ns) if raft.role == LEADER else self.replica.stamp
         replies = self._take_replies() if self._replies else []
-        if now_ns >= self._next_look_ns:
-            self._reassure_unread(now_ns)
+        if now_ns >= self._signs_of_life_ns:
+            self._send_signs_of_life(now_ns)
         return self._outputs(replies), self._wake_at(now_ns)
 
     def _add_effects(self, make_snapshot: int | None) -> None:
@@ -348,7 +348,7 @@ class ClusterNode(Serving):
     def _wake_at(self, now_ns: int) -> int | None:
         wake_at = min(self._timers.earliest_ns, self._proposals.wake_ns(self._queue))
         self._tick_waits = False
-        tick_at = self._tick_at(now_ns) if self._leading else NEVER
+        tick_at = self._tick_at(now_ns) if self._leading_term else NEVER
         self._no_tick_before_ns = 0 if tick_at == NEVER else tick_at
         if tick_at < wake_at:
             self._tick_waits = not self.raft.may_propose
@@ -361,7 +361,7 @@ class ClusterNode(Serving):
             return now_ns
         return None if wake_at == NEVER else max(now_ns, wake_at)
 
-    def _look_who_leads(self, now_ns: int) -> None:
+    def _update_leader(self, now_ns: int) -> None:
         """Check for a leader change, update any dependent state, and notify clients."""
         raft = self.raft
         # Don't let time go backwards: Raft may have been given a later timestamp when it handled a
@@ -373,14 +373,14 @@ class ClusterNode(Serving):
             self._advertised_id = self.cluster_id
             self._advertise(leader_info, self.cluster_id)
         term = raft.term if raft.role == LEADER else 0
-        if term != self._leading:
-            if self._leading:
+        if term != self._leading_term:
+            if self._leading_term:
                 self._proposals = Proposals(raft, self._callers)
-                self._lose()
+                self._end_serving()
             if term:
                 self._begin_term(term, now_ns)
         if changed:
-            self._tell_leader()
+            self._announce_leader()
             self._log_leader(leader_info.slot)
 
     def _log_leader(self, slot: int) -> None:
@@ -418,7 +418,7 @@ class ClusterNode(Serving):
         return LeaderInfo(c.ROLE_FOLLOWER, slot, self.members.address_of(slot, leader))
 
     def _ignores_prefixes(self) -> bool:
-        if self._leading or self._is_alone:
+        if self._leading_term or self._is_alone:
             return self._term_version < SHARING_VERSION
         # A follower knows the leader's version as soon as it has the first entry of the term.
         raft = self.raft
@@ -435,7 +435,7 @@ class ClusterNode(Serving):
             self._event("upgrade_pending", table_version=version, text=_UPGRADE_PENDING)
         elif version > self._versions.of_log(self.replica):
             self._event("table_version", version=version, text=_RISEN)
-        self._gain(term, version)
+        self._begin_serving(term, version)
         payload = entries.encode_noop(limits, grace_ms, floor, version)
         self.raft.propose(payload, now_ns, NOOP)
         self.members.elected(now_ns)
@@ -455,7 +455,7 @@ class ClusterNode(Serving):
     def _tick_at(self, now_ns: int) -> int:
         # Every entry advances the lock table's clock, so queued requests make a TICK unnecessary.
         # On a slow disk, TICK entries would otherwise take every free place in the log.
-        if not self._leading or self._backlog or self._queue.size:
+        if not self._leading_term or self._backlog or self._queue.size:
             return NEVER
         return self._proposals.tick_at(self.table.wake_at(), now_ns)
 
@@ -471,7 +471,7 @@ class ClusterNode(Serving):
             self._apply(backlog.popleft())
             work += self.table.work
         self.successor.look_at(self.table)
-        if self._leading:
+        if self._leading_term:
             self._name_events()
 
     def _may_apply(self) -> bool:
@@ -496,14 +496,14 @@ class ClusterNode(Serving):
                 self._callers.answered(replies, proposed.requests, queued, took_ns, now_ns)
             self._queue.applied(proposed.runs)
             for number in proposed.ends:
-                self._applied_end(number)
+                self._mark_detached(number)
             for number, frame in self.table.take_refused():
                 self._close_refused(number, frame)
         self._snapshots.count(entry)
 
     def _founded(self, file: bytes | None) -> None:
         if file is not None:
-            self._arrived = file
+            self._file_to_install = file
             self._install(snapshot_file.read(file, type(self.table))[1], len(file))
         if not self._is_alone:
             pause_ns = self.table.grants_held_until or 0

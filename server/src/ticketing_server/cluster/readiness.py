@@ -18,7 +18,7 @@ class Readiness:
     def __init__(self, raft: Raft) -> None:
         """Start as a node that has not caught up."""
         self._raft = raft
-        self._level_at: int | None = None
+        self._caught_up_at: int | None = None
         """The entry with which this node drew level with the leader, if it has done so."""
 
     def update(self, applied: int) -> None:
@@ -26,19 +26,19 @@ class Readiness:
         raft = self._raft
         commit = raft.leader_commit
         if raft.role == LEADER:
-            self._level_at = 0
+            self._caught_up_at = 0
         elif commit is None:
             return
-        elif self._level_at is not None:
+        elif self._caught_up_at is not None:
             if commit - raft.stable_index > BEHIND_ENTRIES_MAX:
-                self._level_at = None
+                self._caught_up_at = None
         elif (
             applied >= commit
             # A leader doesn't know the commit index until it has committed an entry of its own.
             and raft.log.term(applied) == raft.term
             and raft.node_id in raft.history.at(applied).voters
         ):
-            self._level_at = applied
+            self._caught_up_at = applied
 
     def why_not(self) -> str:
         """Return why the node doesn't yet count towards a majority, or "" if it does."""
@@ -48,6 +48,6 @@ class Readiness:
                 "this node is joining the cluster, and has no vote until it has caught up and the"
                 f" node that it replaces has been silent for {raft.timing.replace_ns / 1e9:g} s"
             )
-        if self._level_at is None or raft.stable_index < self._level_at:
+        if self._caught_up_at is None or raft.stable_index < self._caught_up_at:
             return "this node is catching up with the leader"
         return ""

@@ -104,7 +104,7 @@ class Serving(BaseDispatcher):
         self._is_alone = slot is None
         super().__init__(sessions, STANDALONE if slot is None else Place(c.MODE_CLUSTER, slot))
         self._leader_info = ALONE if self._is_alone else NOBODY
-        self._leading = 0
+        self._leading_term = 0
         """The term in which this node is the leader, or 0 if it isn't the leader."""
         self._term_version = table_version
         """The table version of the term in which queued requests will be logged.
@@ -115,13 +115,13 @@ class Serving(BaseDispatcher):
         self.full_cause = DISK_FULL
         """Why the log has no room for more entries, if it has none."""
         self._is_overfull = False
-        """Whether `look_at_held_keys` last found more held keys than their limit allows."""
+        """Whether `check_held_keys` last found more held keys than their limit allows."""
         self.redirects = Redirects()
         self._queue = TurnQueue()
         self._replies: Replies = []
         self._unanswered: set[int] = set()
         """The connections that were not being read at the last look, and got no reply since."""
-        self._next_look_ns = 0
+        self._signs_of_life_ns = 0
 
     # Input
 
@@ -142,7 +142,7 @@ class Serving(BaseDispatcher):
         super().feed(connection, data, now_ns)
 
     def _handshake(self, connection: Connection, data: bytes, now_ns: int) -> Link | None:
-        self._look_who_leads(now_ns)
+        self._update_leader(now_ns)
         return super()._handshake(connection, data, now_ns)
 
     def _receive(self, fed: Connection, link: Link, data: bytes) -> None:
@@ -178,7 +178,7 @@ class Serving(BaseDispatcher):
         connection.out += [wire.error(code, _UPGRADE_PENDING, each) for each in refused.values()]
         return _without(taken, refused)
 
-    def look_at_held_keys(self) -> None:
+    def check_held_keys(self) -> None:
         """Refuse requests for sets with new keys for as long as too many keys are held.
 
         The table grants a waiting set even at its limit, so a client could hold any number of keys
@@ -206,7 +206,7 @@ class Serving(BaseDispatcher):
             and any(self.table.key(key) is None for key in keys)
         }
         if refused:
-            self.look_at_held_keys()
+            self.check_held_keys()
         if not (refused and self._is_overfull):
             return taken
         self._event("limit_reached", resource="held_keys", limit=self.table.limits.held_keys)
@@ -214,7 +214,7 @@ class Serving(BaseDispatcher):
         return _without(taken, refused)
 
     def _force_release(self, token: bytes, key: bytes) -> bool:
-        if not self._leading or self._is_disk_full:
+        if not self._leading_term or self._is_disk_full:
             return False
         self._queue.add(batches.force_release(token, key))
         return True
@@ -269,7 +269,7 @@ class Serving(BaseDispatcher):
     def _connected(self, connection: Connection, link: Link) -> None:
         connection.reported_leader = self._leader_info.slot
         if connection.peer.protocol == _VERSION_3 and not self._is_alone:
-            connection.serves = bool(self._leading)
+            connection.serves = bool(self._leading_term)
         else:
             connection.serves = self._leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
         if connection.serves:
@@ -300,7 +300,7 @@ class Serving(BaseDispatcher):
     # The leader
 
     @abstractmethod
-    def _look_who_leads(self, now_ns: int) -> None:
+    def _update_leader(self, now_ns: int) -> None:
         """Update `_leader_info`, and notify clients if the leader has changed."""
 
     def _advertise(self, leader_info: LeaderInfo, cluster_id: bytes) -> None:
@@ -317,7 +317,7 @@ class Serving(BaseDispatcher):
             fingerprint=digest,
         )
 
-    def _tell_leader(self) -> None:
+    def _announce_leader(self) -> None:
         """Announce the current leader to any clients that haven't been notified yet."""
         slot, address = self._leader_info.slot, self._leader_info.address
         for connection in self.connections.values():
@@ -327,14 +327,14 @@ class Serving(BaseDispatcher):
             frame = connection.session.know_leader(slot, address)
             if slot not in (UNKNOWN_SLOT, connection.reported_leader):
                 connection.reported_leader = slot
-                self._say(connection, frame)
+                self._send_raw(connection, frame)
 
-    def _gain(self, term: int, table_version: int) -> None:
+    def _begin_serving(self, term: int, table_version: int) -> None:
         """Start serving clients as the leader for `term`.
 
         This includes any version 3 clients that are already connected.
         """
-        self._leading, self._term_version = term, table_version
+        self._leading_term, self._term_version = term, table_version
         if self._is_alone:
             return
         for connection in self.connections.values():
@@ -344,12 +344,12 @@ class Serving(BaseDispatcher):
                 connection.serves = True
                 self._queue.add(batches.connect(connection.new_link(link.client), table_version))
 
-    def _lose(self) -> None:
+    def _end_serving(self) -> None:
         """Stop serving clients after losing leadership.
 
         This closes the connections of version 4 or 5 that were being served.
         """
-        self._leading = 0
+        self._leading_term = 0
         self._queue = TurnQueue()
         self._replies.clear()
         for connection in list(self.connections.values()):
@@ -365,18 +365,18 @@ class Serving(BaseDispatcher):
                 connection.new_link(link.client)
                 # Send pending replies first. Otherwise, `undecided` would treat requests that
                 # already have a reply as unanswered.
-                self._say(connection, b"")
-                self._say(connection, connection.session.undecided())
+                self._send_raw(connection, b"")
+                self._send_raw(connection, connection.session.undecided())
                 if connection.state is not ENDING:
-                    self._say(connection, frame)
+                    self._send_raw(connection, frame)
             elif connection.state is ENDING:
                 continue
             elif served:
                 self._close_with(connection, "leader_changed", frame)
             else:
-                self._say(connection, frame)
+                self._send_raw(connection, frame)
 
-    def _say(self, connection: Connection, data: bytes) -> None:
+    def _send_raw(self, connection: Connection, data: bytes) -> None:
         """Send raw bytes to a client, after any pending replies."""
         answered = connection.session.render(connection.out)
         connection.out.clear()
@@ -397,9 +397,9 @@ class Serving(BaseDispatcher):
             connection.heard_ns = now_ns
         super()._check_silence(connection, now_ns)
 
-    def _reassure_unread(self, now_ns: int) -> None:
+    def _send_signs_of_life(self, now_ns: int) -> None:
         """Tell clients whose pings are stuck behind their own requests that this node is alive."""
-        self._next_look_ns = now_ns + self._authority.keepalive_s * SECOND // 2
+        self._signs_of_life_ns = now_ns + self._authority.keepalive_s * SECOND // 2
         before, self._unanswered = self._unanswered, set()
         for client in self._queue.clients():
             connection = self.connection_of(client)
@@ -408,14 +408,14 @@ class Serving(BaseDispatcher):
             if connection.peer.protocol != _VERSION_3 and self._is_unread(connection):
                 self._unanswered.add(connection.number)
                 if connection.number in before:
-                    self._say(connection, wire.SIGN_OF_LIFE)
+                    self._send_raw(connection, wire.SIGN_OF_LIFE)
 
     def _is_unread(self, connection: Connection) -> bool:
         return not self.reads_clients or not self.part_bytes(connection.number)
 
     # Outputs
 
-    def _applied_end(self, number: int) -> None:
+    def _mark_detached(self, number: int) -> None:
         """Record that all requests from a closing connection have been applied."""
         connection = self.connections.get(number)
         if connection is not None and connection.state is ENDING:

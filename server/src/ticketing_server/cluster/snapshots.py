@@ -94,7 +94,7 @@ class Snapshots:
         """Whether an incremental copy of the lock table is still in progress."""
         return self._copy is not None and not self._copy.file
 
-    def go_on(self) -> int | None:
+    def advance(self) -> int | None:
         """Start a snapshot if one is due, or continue the one in progress.
 
         If the snapshot subprocess needs to be started, return the last log index it should include.
@@ -110,7 +110,7 @@ class Snapshots:
         index = self._mark[0]
         copy = self._copy
         if copy is not None and not copy.file:
-            copy.go_on()
+            copy.copy_piece()
         if (self._is_making and copy is None) or self._raft.stable_index < index:
             return None
         if copy is None:
@@ -205,7 +205,7 @@ class _Copy:
         self.file = b""
         """The finished file. Empty until the copy is complete."""
 
-    def go_on(self) -> None:
+    def copy_piece(self) -> None:
         """Copy the next chunk. If none is left, assemble the snapshot file."""
         piece = next(self._rest, None)
         if piece is not None:

@@ -99,10 +99,10 @@ class TurnQueue:
         Each client first gets a fixed quota of the entry's work budget. Any remaining budget goes
         to the oldest requests.
         """
-        afford = table.afford
+        fit_to_budget = table.fit_to_budget
         if self.requests < SHARE_MAX and self.size < BYTES_MAX:
             # Usually, all requests together cost less than one client's quota.
-            work = sum([afford(run, SHARE_MAX)[1] for run in self._runs])
+            work = sum([fit_to_budget(run, SHARE_MAX)[1] for run in self._runs])
             if work < SHARE_MAX:
                 everything = list(self._runs)
                 self._runs.clear()
@@ -121,7 +121,7 @@ class TurnQueue:
                 if mine <= 0:
                     late.append(run)
                     continue
-                count, cost = afford(run, mine if mine < room else room)
+                count, cost = fit_to_budget(run, mine if mine < room else room)
                 # A single request can cost more than the log entry's whole work budget. Deduct no
                 # more than this client's quota from the budget, so that there is still room for
                 # other clients' requests.

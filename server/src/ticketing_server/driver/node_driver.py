@@ -243,7 +243,7 @@ class ClusterDriver:
         if self._writer is not None:
             self._writer.note_succession(self._succession)
         if self.peers is not None:
-            self.peers.settings = replace(self.peers.settings, more=self._card_extras())
+            self.peers.settings = replace(self.peers.settings, extras=self._card_extras())
 
     def _carry_out(self) -> None:
         self._interpreter.carry_out(self.node.take_effects())
@@ -348,7 +348,7 @@ class ClusterDriver:
 
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         """See `PeerHost.snapshot`."""
-        if len(file) > READ_AT_ONCE_BYTES and self.node.needs(message):
+        if len(file) > READ_AT_ONCE_BYTES and self.node.needs_snapshot(message):
             self._run(self._read_and_take(message, file))
         else:
             self._begin_turn()
@@ -364,7 +364,7 @@ class ClusterDriver:
 
     def met_other_cluster(self, hello: Hello) -> None:
         """See `PeerHost.met_other_cluster`. Two clusters could grant the same locks."""
-        theirs = None if hello.more is None else hello.more.succession
+        theirs = None if hello.extras is None else hello.extras.succession
         if reason := self.node.successor.why_stop(hello.slot, hello.cluster_id, theirs):
             self._fail(EXIT_DATA_DIR, reason)
 
@@ -422,13 +422,13 @@ class ClusterDriver:
         self._begin_turn()
         self.node.snapshot_made(index, checksum, file, clock_ns())
 
-    def keep_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
+    def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.Machine`."""
         begun_s, self._making_since_s = self._making_since_s or time.monotonic(), None
         self._log("info", "snapshot", {"index": snapshot.index, "bytes": len(file)}, "")
         if self._writer is not None:
             self._writer.put_snapshot(
-                snapshot, file, base_index, partial(self._kept, snapshot, begun_s)
+                snapshot, file, base_index, partial(self._on_snapshot_stored, snapshot, begun_s)
             )
         self._snapshot_waiters.settle(file, snapshot.index)
         if self._snapshot_waiters:
@@ -437,14 +437,14 @@ class ClusterDriver:
             self._begin_turn()
             self.node.request_snapshot()
 
-    def _kept(self, snapshot: Snapshot, begun_s: float, is_kept: bool) -> None:
+    def _on_snapshot_stored(self, snapshot: Snapshot, begun_s: float, is_stored: bool) -> None:
         """Free the in-memory copy of a snapshot once the snapshot is on disk.
 
         If the disk is full, keep the copy so that it can still be sent to peers.
         """
         self.snapshots.add(int((time.monotonic() - begun_s) * 1e9))
-        if is_kept:
-            self._interpreter.kept(snapshot)
+        if is_stored:
+            self._interpreter.snapshot_stored(snapshot)
 
     def send_snapshot(self, message: InstallSnapshot) -> None:
         """See `effects.Machine`."""

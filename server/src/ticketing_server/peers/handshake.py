@@ -66,7 +66,7 @@ class Hello(NamedTuple):
     """The slot number that the connecting node expects its peer to have."""
     console_address: bytes = b""
     """The node's HTTP address, if it has one. A card may end before this field."""
-    more: CardExtras | None = None
+    extras: CardExtras | None = None
     """A card may end before this field too."""
 
     def opening(self) -> bytes:
@@ -81,9 +81,9 @@ class Hello(NamedTuple):
         )  # fmt: skip
         console = self.console_address if len(self.console_address) <= 0xFF else b""
         card = head + self.cluster_id + self.client_address + bytes([len(console)]) + console
-        if self.more is None:
+        if self.extras is None:
             return card
-        return card + _GRACE.pack(self.more.restart_grace_ms) + self.more.succession.encode()
+        return card + _GRACE.pack(self.extras.restart_grace_ms) + self.extras.succession.encode()
 
 
 class Opening(NamedTuple):
@@ -159,7 +159,7 @@ def _decode_extras(data: bytes) -> CardExtras | None:
     return CardExtras(_GRACE.unpack_from(data)[0], succession)
 
 
-def misfit(own: Hello, peer: Hello) -> tuple[str, str] | None:
+def mismatch(own: Hello, peer: Hello) -> tuple[str, str] | None:
     """If two nodes can't be in the same cluster, return a reason code and an explanation.
     Otherwise, return None."""
     if peer.slots != own.slots:
@@ -284,7 +284,7 @@ class Handshake:
         self.peer = decode_card(opening, card)
         # Another cluster is reported even if its size or version differs, because it may be the
         # one that this node's cluster was restored from.
-        problem = other_cluster(own, self.peer) or misfit(own, self.peer)
+        problem = other_cluster(own, self.peer) or mismatch(own, self.peer)
         if problem is not None:
             refused = _refused(*problem)
             # Also send this node's identity, so that the peer can detect the same mismatch.
@@ -300,7 +300,7 @@ class Handshake:
         return digest(secret, _CONTEXTS[is_dialer] + self._transcript + card, "sha256")
 
 
-def stranger(data: bytes) -> str:
+def wrong_protocol(data: bytes) -> str:
     """Check whether a connection's first bytes could have come from a cluster node.
 
     If so, return an empty string. Otherwise, return a description of the problem.

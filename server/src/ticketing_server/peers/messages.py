@@ -32,7 +32,7 @@ class PeerHello(NamedTuple):
     """The peer's client-facing address, as `host:port`."""
     versions: tuple[int, int]
     """The lowest and highest lock table versions that the peer supports."""
-    more: CardExtras | None = None
+    extras: CardExtras | None = None
 
 
 class Found(NamedTuple):

@@ -329,7 +329,7 @@ class Leader:
         log = self._node.log
         peer = self.peers[message.sender]
         if not message.accepted and peer.has_forgotten(message.index, message.round):
-            peer.disown()
+            peer.mark_reverted()
             return
         self._heard_from(message)
         if message.index > log.last_index:

@@ -125,7 +125,7 @@ class Progress:
         """
         return index <= self.match and round_ > self.match_round
 
-    def disown(self) -> None:
+    def mark_reverted(self) -> None:
         """Stop counting the peer's log, and stop sending entries to the peer."""
         self.is_reverted = True
         self.answered = False

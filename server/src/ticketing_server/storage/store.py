@@ -95,7 +95,7 @@ class Store:
 
         While it is set, the rest of the current segment is reserved for Raft votes.
         """
-        self.aside: Callable[[Callable[[], None]], Callable[[], None]] = _at_once
+        self.in_background: Callable[[Callable[[], None]], Callable[[], None]] = _at_once
         """A hook that runs the task of creating a log segment, possibly on another thread.
 
         The hook returns a function that waits for the task to finish.
@@ -253,7 +253,7 @@ class Store:
         """
         if self._offset * 2 >= self._capacity and not self._spare_bytes and not self._is_preparing:
             self._is_preparing = True
-            self._wait = self.aside(self._prepare)
+            self._wait = self.in_background(self._prepare)
 
     # Opening
 

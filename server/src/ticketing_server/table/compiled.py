@@ -28,7 +28,7 @@ from ticketing_server.table.reports import (
     TableCounts,
 )
 
-INTERFACE = 6
+INTERFACE = 7
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
@@ -118,10 +118,10 @@ class CompiledTable:
         requests, used = counted
         return new_run((link, FRAMES, data[:used], [], requests))
 
-    def afford(self, run: TurnRun, room: int) -> tuple[int, int]:
+    def fit_to_budget(self, run: TurnRun, room: int) -> tuple[int, int]:
         link, kind, body, _, _ = run
-        afforded: tuple[int, int] = self._core.afford(link.client, kind, body, room)
-        return afforded
+        fitting: tuple[int, int] = self._core.fit_to_budget(link.client, kind, body, room)
+        return fitting
 
     def apply_batch(
         self, payload: bytes, term: int, now_ns: int, runs: Sequence[TurnRun] | None,

@@ -151,7 +151,7 @@ class Table(Protocol):
         That is always the case for a request that the table's `version` doesn't support.
         """
 
-    def afford(self, run: TurnRun, room: int) -> tuple[int, int]:
+    def fit_to_budget(self, run: TurnRun, room: int) -> tuple[int, int]:
         """Return how many of a run's requests fit in the work budget `room`, and their cost.
 
         At least one request is always included, and the last one may exceed the budget.

@@ -56,7 +56,7 @@ class MemoryGuard:
             if isinstance(dispatcher, StandaloneDispatcher):
                 self._charge_extra_keys(dispatcher, now_ns)
             elif isinstance(dispatcher, Serving):
-                dispatcher.look_at_held_keys()
+                dispatcher.check_held_keys()
 
     def add(self, size: int) -> None:
         """Record that `size` bytes other than replies were buffered. This may close connections."""

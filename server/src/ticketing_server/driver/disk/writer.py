@@ -83,10 +83,10 @@ class Writer:
 
         It is needed because snapshots with the same log index have the same file name.
         """
-        self._beside: list[Thread] = []
-        """Other threads that write to the directory. Protected by `_beside_lock`."""
-        self._beside_lock = Lock()
-        store.aside = self._aside
+        self._other_threads: list[Thread] = []
+        """Other threads that write to the directory. Protected by `_other_threads_lock`."""
+        self._other_threads_lock = Lock()
+        store.in_background = self._in_background
         self._thread = Thread(target=self._run, name="wal", daemon=True)
         self._thread.start()
 
@@ -112,10 +112,10 @@ class Writer:
                 with self._staging:
                     mark = self._store.stage_snapshot(snapshot, file)
             except Exception as error:
-                if not (isinstance(error, OSError) and _is_passing(error)):
+                if not (isinstance(error, OSError) and _is_temporary(error)):
                     self._fail(error)
                 elif done is not None:
-                    self._tell(done, False)
+                    self._call_back(done, False)
                 return
             self._jobs.put(
                 _Call(lambda: self._mark(mark, drop_below), done and partial(done, True))
@@ -135,7 +135,7 @@ class Writer:
             try:
                 write_replaced(self._store.directory, succession)
             except OSError as error:
-                if not _is_passing(error):
+                if not _is_temporary(error):
                     raise
 
         self._jobs.put(_Call(write, None))
@@ -150,21 +150,24 @@ class Writer:
         Call this before closing the directory, or a thread could write to a file descriptor that
         has been reused for another file.
         """
-        for thread in self._beside:
+        for thread in self._other_threads:
             # Wait for any snapshot write in progress, so that the log record that commits the
             # snapshot is also written.
             thread.join()
         self._jobs.put(None)
         self._thread.join()
-        for thread in self._beside:
+        for thread in self._other_threads:
             thread.join()
 
     def _start(self, name: str, task: Callable[[], None]) -> Thread:
         """Run a function on a new thread. `close` waits for the thread to finish."""
         thread = Thread(target=task, name=name, daemon=True)
-        with self._beside_lock:
+        with self._other_threads_lock:
             thread.start()
-            self._beside = [*(other for other in self._beside if other.is_alive()), thread]
+            self._other_threads = [
+                *(other for other in self._other_threads if other.is_alive()),
+                thread,
+            ]
         return thread
 
     # On the writer's thread
@@ -179,7 +182,7 @@ class Writer:
                 else:
                     job.task()
                     if job.done is not None:
-                        self._tell(job.done)
+                        self._call_back(job.done)
                     job = self._next()
         except Exception as error:
             self._fail(error)
@@ -191,12 +194,12 @@ class Writer:
     def _fail(self, error: Exception) -> None:
         # While a directory is being deleted, any of its files may be the first to go missing.
         is_gone = isinstance(error, FileNotFoundError) or self._is_gone()
-        self._tell(self._events.failed, LogGone() if is_gone else error)
+        self._call_back(self._events.failed, LogGone() if is_gone else error)
 
     def _next(self) -> _Job:
         """Wait for the next job, polling for free space while the disk is full."""
         while True:
-            self._tell_full()
+            self._report_full()
             try:
                 return self._jobs.get(timeout=RETRY_FULL_S)
             except Empty:
@@ -223,20 +226,20 @@ class Writer:
         else:
             with self._staging:
                 self._store.write(saves, first.install)
-        self._tell(self._events.synced, saves[-1].number, time.perf_counter() - begun)
+        self._call_back(self._events.synced, saves[-1].number, time.perf_counter() - begun)
         return after
 
     def _mark(self, mark: Mark, drop_below: int) -> None:
         self._store.mark_snapshot(mark)
         self._store.drop_below(drop_below)
 
-    def _tell_full(self) -> None:
+    def _report_full(self) -> None:
         is_full = self._store.is_full
         if is_full != self._was_full:
             self._was_full = is_full
-            self._tell(self._events.full, is_full)
+            self._call_back(self._events.full, is_full)
 
-    def _aside(self, task: Callable[[], None]) -> Callable[[], None]:
+    def _in_background(self, task: Callable[[], None]) -> Callable[[], None]:
         """Create a log segment on another thread, so that zero-filling doesn't block writes."""
 
         def run() -> None:
@@ -247,14 +250,14 @@ class Writer:
 
         return self._start("segment", run).join
 
-    def _tell(self, event: Callable[..., None], *arguments: object) -> None:
+    def _call_back(self, event: Callable[..., None], *arguments: object) -> None:
         # `call_soon` fails if the event loop is closed, in which case the callback is no longer
         # needed.
         with suppress(RuntimeError):
             self._events.call_soon(event, *arguments)
 
 
-def _is_passing(error: OSError) -> bool:
+def _is_temporary(error: OSError) -> bool:
     return is_full(error) or is_out_of_descriptors(error)
 
 

@@ -21,7 +21,7 @@ from ticketing_server.peers.handshake import (
     Hello,
     PeerRefused,
     refused_by_peer,
-    stranger,
+    wrong_protocol,
 )
 from ticketing_server.peers.messages import PeerHello
 from ticketing_server.peers.round_trips import RoundTrip
@@ -65,7 +65,7 @@ class Peers(Protocol):
     def handshaking(self, channel: Channel) -> None:
         """Register a connection that hasn't been authenticated yet."""
 
-    def proven(self, channel: Channel) -> None:
+    def authenticated(self, channel: Channel) -> None:
         """Handle a newly authenticated connection."""
 
     def refused(self, channel: Channel, refused: PeerRefused) -> None:
@@ -106,7 +106,7 @@ class Channel(asyncio.Protocol):
         self.was_refused = False
 
     @property
-    def is_stranger(self) -> bool:
+    def is_in_handshake(self) -> bool:
         """Whether the handshake is still in progress: it has neither succeeded nor failed."""
         return not self._handshake.is_done and not self.was_refused
 
@@ -141,7 +141,7 @@ class Channel(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Handle all complete frames."""
         self.silent_beats = 0
-        if not self._has_heard and (what := stranger(data)):
+        if not self._has_heard and (what := wrong_protocol(data)):
             self._end_refused(PeerRefused("no_peer", what))
             return
         self._has_heard = True
@@ -152,7 +152,7 @@ class Channel(asyncio.Protocol):
                 elif self._handshake.is_done:
                     self._keep(received)
                 else:
-                    self._shake(received)
+                    self._continue_handshake(received)
                 if self.transport.is_closing():
                     return
         except frames.BadFrame as error:
@@ -163,7 +163,7 @@ class Channel(asyncio.Protocol):
         if self._handshake.relies_on_other_than(secrets):
             self.close("its secret was removed")
 
-    def _shake(self, received: frames.Frame) -> None:
+    def _continue_handshake(self, received: frames.Frame) -> None:
         try:
             answer = self._handshake.receive(received)
         except PeerRefused as refused:
@@ -175,7 +175,7 @@ class Channel(asyncio.Protocol):
             self._reader.bytes_max = frames.FRAME_BYTES_MAX
             if self._timer is not None:
                 self._timer.cancel()
-            self._peers.proven(self)
+            self._peers.authenticated(self)
 
     def _end_refused(self, refused: PeerRefused) -> None:
         self.was_refused = True
@@ -229,7 +229,7 @@ class Channel(asyncio.Protocol):
         """Resume the snapshot upload."""
         self.paused = False
         if self.pair is not None:
-            self.pair.go_on()
+            self.pair.send_chunks()
 
     def write(self, data: bytes) -> None:
         """Send complete frames."""
@@ -278,7 +278,7 @@ class Pair:
         self.slot = said.slot
         self.hello = PeerHello(
             said.node_id, said.slot, said.cluster_id, said.is_empty, said.client_address,
-            said.table_versions, said.more,
+            said.table_versions, said.extras,
         )  # fmt: skip
         self.ahead_ms = 0
         """How far the peer's wall clock was ahead of this node's when it last sent its time."""
@@ -299,7 +299,7 @@ class Pair:
         if channel.transport.get_write_buffer_size() > UNSENT_BYTES_MAX[number]:
             self.end("the peer doesn't read fast enough")
             return
-        if self.hello.more is None and isinstance(message, HeartbeatReply):
+        if self.hello.extras is None and isinstance(message, HeartbeatReply):
             message = replace(message, received=None)
         channel.write(frames.encode(message))
 
@@ -313,7 +313,7 @@ class Pair:
             return
         self._upload = _Upload(message, file)
         self.bulk.write(frames.encode_snapshot(message, len(file)))
-        self.go_on()
+        self.send_chunks()
 
     def send_identity(self, cluster_id: bytes, is_empty: bool) -> None:
         """Tell the peer which cluster this node belongs to now, and whether its log is empty."""
@@ -321,12 +321,12 @@ class Pair:
 
     def measure(self, to_majority_ns: int) -> None:
         """Send this node's wall-clock time and an echo, if the peer can read them."""
-        if self.hello.more is not None:
+        if self.hello.extras is not None:
             now = self._peers.wall_ms().to_bytes(_CLOCK_BYTES, "big", signed=True)
             echo = self.round_trip.ask(clock_ns(), to_majority_ns)
             self.control.write(frames.frame(frames.CLOCK, now) + echo)
 
-    def go_on(self) -> None:
+    def send_chunks(self) -> None:
         """Send chunks until the connection's buffer is full."""
         upload = self._upload
         while upload is not None and not self.bulk.paused and self.is_up:

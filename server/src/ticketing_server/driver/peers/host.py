@@ -50,7 +50,7 @@ class PeerSettings:
     client_address: bytes
     table_versions: tuple[int, int]
     console_address: bytes = b""
-    more: CardExtras | None = None
+    extras: CardExtras | None = None
 
 
 @dataclass(slots=True)

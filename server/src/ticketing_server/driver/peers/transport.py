@@ -31,7 +31,7 @@ from ticketing_server.peers.handshake import (
     Handshake,
     Hello,
     PeerRefused,
-    misfit,
+    mismatch,
     other_cluster,
 )
 from ticketing_server.peers.messages import PeerHello
@@ -196,7 +196,7 @@ class Peers:
         except OSError as error:
             if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
                 self.loop.remove_reader(sock.fileno())
-                self.loop.call_later(_ACCEPT_PAUSE_S, self._go_on_accepting, sock)
+                self.loop.call_later(_ACCEPT_PAUSE_S, self._resume_accepting, sock)
                 text = f"no connection from a peer can be accepted: {explain(error)}"
                 self.host.peer_event("limit_reached", {"resource": "files"}, text)
             return
@@ -208,7 +208,7 @@ class Peers:
         if len(self._accepting) > HANDSHAKES_MAX:
             next(iter(self._accepting)).cancel()
 
-    def _go_on_accepting(self, sock: socket.socket) -> None:
+    def _resume_accepting(self, sock: socket.socket) -> None:
         if sock.fileno() >= 0:
             self.loop.add_reader(sock.fileno(), self._accept, sock)
 
@@ -235,7 +235,8 @@ class Peers:
         return Hello(
             channel, pair, os.urandom(NONCE_BYTES), settings.node_id, self._run_number,
             settings.slot, len(settings.addresses), is_empty, cluster_id, settings.client_address,
-            settings.table_versions, console_address=settings.console_address, more=settings.more,
+            settings.table_versions, console_address=settings.console_address,
+            extras=settings.extras,
         )  # fmt: skip
 
     async def _dial_on(self, slot: int) -> None:
@@ -258,7 +259,7 @@ class Peers:
         try:
             hosts = await name.addresses()
         except Unresolved as error:
-            self._tell_unreachable(slot, [error], [])
+            self._log_unreachable(slot, [error], [])
             return False
         drawn = int.from_bytes(os.urandom(8), "big")
         dialed = await asyncio.gather(
@@ -271,13 +272,13 @@ class Peers:
                 await asyncio.wait(
                     [channel.ended for channel in channels], return_when=asyncio.FIRST_COMPLETED
                 )
-            self._tell_unreachable(slot, dialed, channels)
+            self._log_unreachable(slot, dialed, channels)
             return any(channel.was_refused for channel in channels)
         finally:
             for channel in channels:
                 channel.close("the other connection of the pair ended")
 
-    def _tell_unreachable(
+    def _log_unreachable(
         self, slot: int, dialed: Sequence[object], channels: Sequence[Channel]
     ) -> None:
         """Log why a peer can't be reached, unless the reason is the same as last time."""
@@ -290,7 +291,7 @@ class Peers:
             text = _tls_reason(error)
         elif error is not None:
             text = getattr(error, "strerror", None) or str(error) or "no answer"
-        elif any(channel.is_stranger for channel in channels):
+        elif any(channel.is_in_handshake for channel in channels):
             text = "it closed the connection during the handshake"
         else:
             return
@@ -342,7 +343,7 @@ class Peers:
         if len(self._handshaking) > HANDSHAKES_MAX:
             next(iter(self._handshaking)).close("too many open handshakes")
 
-    def proven(self, channel: Channel) -> None:
+    def authenticated(self, channel: Channel) -> None:
         """Handle a newly authenticated connection.
 
         Each peer has two connections, which are paired up once both have been authenticated.
@@ -422,7 +423,7 @@ class Peers:
         own = self._hello(CONTROL, 0)
         hello = pair.hello
         said = pair.control.hello._replace(cluster_id=hello.cluster_id, is_empty=hello.is_empty)
-        problem = other_cluster(own, said) or misfit(own, said)
+        problem = other_cluster(own, said) or mismatch(own, said)
         if problem is not None:
             self.event("peer_refused", pair.control.where, problem[1], reason=problem[0])
             pair.end(problem[1])

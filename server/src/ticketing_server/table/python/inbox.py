@@ -9,7 +9,7 @@ from ticketing_server.table.batches import Run
 from ticketing_server.table.interface import SHARE_MAX, WORK_MAX, Replies
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.lock_table import LockTable
-from ticketing_server.table.python.work import afford
+from ticketing_server.table.python.work import fit_to_budget
 
 _INSPECT_HEAD = bytes((INSPECT, 0))
 
@@ -76,7 +76,7 @@ class PythonInbox:
         runs, self._runs = self._runs, []
         if (self._later or table.waiting_sets or self._has_inspects) and not self._has_refused:
             self._has_inspects = False
-            runs = self._afford(runs)
+            runs = self._take_within_budget(runs)
         replies = table.answer(now_ns, runs)
         self._has_refused = bool(table.refused)
         for link, _ in table.refused:
@@ -85,7 +85,7 @@ class PythonInbox:
         wake_at = now_ns if self._later else table.wake_at()
         return replies, wake_at, self._has_refused or bool(table.events)
 
-    def _afford(self, runs: list[Run]) -> list[Run]:
+    def _take_within_budget(self, runs: list[Run]) -> list[Run]:
         """Return the requests that fit within the work budget, and defer the rest.
 
         While multi-key requests are waiting, a single request can cause a lot of work. Connections
@@ -104,7 +104,7 @@ class PythonInbox:
                     late = served if number in shares else unserved
                     late.setdefault(number, []).append((link, commands))
                     continue
-                count, cost = afford(self._table, link, commands, share)
+                count, cost = fit_to_budget(self._table, link, commands, share)
                 room -= min(cost, SHARE_MAX)
                 shares[number] = share - cost
                 if count < len(commands):

@@ -43,9 +43,9 @@ class PythonTable(FastTable):
         commands = split_uniform(data)
         return None if commands is None else new_run((link, FRAMES, data, commands, len(commands)))
 
-    def afford(self, run: TurnRun, room: int) -> tuple[int, int]:
-        """See `Table.afford`."""
-        return work.afford(self, run.link, run.commands, room)
+    def fit_to_budget(self, run: TurnRun, room: int) -> tuple[int, int]:
+        """See `Table.fit_to_budget`."""
+        return work.fit_to_budget(self, run.link, run.commands, room)
 
     def apply_batch(
         self, payload: bytes, term: int, now_ns: int, runs: Sequence[TurnRun] | None,

@@ -32,7 +32,9 @@ _JOIN_COST = 3
 """The fixed cost of adding a waiter, excluding per-key costs."""
 
 
-def afford(table: LockTable, link: Link, commands: Sequence[Command], room: int) -> tuple[int, int]:
+def fit_to_budget(
+    table: LockTable, link: Link, commands: Sequence[Command], room: int
+) -> tuple[int, int]:
     """Return how many commands fit in the remaining work budget, and their total cost.
 
     `room` is the remaining budget. At least one command is always included, and the last one may
