@@ -15,6 +15,7 @@ from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.successor import stored_succession
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
+from ticketing_server.dispatcher.interface import Output
 from ticketing_server.driver.disk.snapshotting import make_from
 from ticketing_server.peers import frames
 from ticketing_server.peers.messages import CardExtras, Found, PeerHello
@@ -175,7 +176,6 @@ class ClusterHost(Host):
             table_type=self.world.draw_table(),
         )  # fmt: skip
         self._interpreter = Interpreter(self)
-        self.node.before_applying = self._carry_out
         self._has_failed = False
         self._said.clear()
         self._applied = self.node.replica.index
@@ -254,8 +254,16 @@ class ClusterHost(Host):
 
     # Turns (event loop iterations)
 
-    def after_turn(self, now_ns: int) -> None:
-        """Check the log entries that the node has applied, and perform the I/O it requested."""
+    def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
+        """Like `Interpreter.run_turn`, but check the node before its last effects can stop it."""
+        self.has_work_on_its_way = False
+        self._interpreter.carry_out(self.node.end_turn(now_ns))
+        outputs, wake_ns, effects = self.node.apply(now_ns)
+        self._check_turn()
+        self._interpreter.carry_out(effects)
+        return outputs, wake_ns
+
+    def _check_turn(self) -> None:
         node, cluster = self.node, self.cluster
         self._see_first_snapshot()
         self._check_applied()
@@ -270,12 +278,8 @@ class ClusterHost(Host):
         if self.was_wiped and raft.is_voter:
             self.was_wiped = False
             self.world.count("node voted again after a wipe")
-        self.has_work_on_its_way = raft.role != LEADER
+        self.has_work_on_its_way |= raft.role != LEADER
         self.reads_clients = node.reads_clients
-        self._carry_out()
-
-    def _carry_out(self) -> None:
-        self._interpreter.carry_out(self.node.take_effects())
 
     def retire(self) -> None:
         """See `effects.Machine`."""
@@ -517,7 +521,7 @@ class ClusterHost(Host):
 
     # Clients
 
-    def _write(self, outputs: list) -> None:  # type: ignore[type-arg]
+    def _write(self, outputs: list[Output]) -> None:
         for number, data, _ in outputs:
             self._check_said(number, data)
         super()._write(outputs)

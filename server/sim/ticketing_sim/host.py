@@ -3,6 +3,7 @@ timers."""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from random import Random
 from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
@@ -31,7 +32,7 @@ class NamedSecret(NamedTuple):
     prefix: bytes = b""
 
 
-class Host(Process):
+class Host(Process, ABC):
     """Accepts connections, passes their data to a dispatcher, and writes its output."""
 
     dispatcher: Dispatcher
@@ -86,10 +87,9 @@ class Host(Process):
     def _end_turn(self) -> None:
         self._turn_ns = 0
         now_ns = self.clock.now_ns()
-        outputs, deadline_ns = self.dispatcher.end_turn(now_ns)
+        outputs, deadline_ns = self.end_turn(now_ns)
         for event in self.dispatcher.take_events():
             self.world.count(f"event {event.name}")
-        self.after_turn(now_ns)
         if not self.is_alive:
             return
         if deadline_ns is not None:
@@ -105,8 +105,9 @@ class Host(Process):
             else:
                 self._write(outputs)
 
-    def after_turn(self, now_ns: int) -> None:
-        """Called at the end of each event loop iteration. Subclasses can override it."""
+    @abstractmethod
+    def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
+        """See `interface.EndTurn`."""
 
     def _on_timer(self, due_ns: int) -> None:
         if self._timer_ns == due_ns:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING
 
+from ticketing_server.dispatcher.interface import Output
 from ticketing_server.dispatcher.memory import StandaloneDispatcher, first_token
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
@@ -28,6 +29,8 @@ class StandaloneHost(Host):
 
     After a restart, it grants no locks until all earlier leases have expired.
     """
+
+    dispatcher: StandaloneDispatcher
 
     def __init__(
         self, world: World, name: str, clock: Clock, random: Random, limits: Limits
@@ -53,6 +56,10 @@ class StandaloneHost(Host):
         else:
             NativeWatch(dispatcher, self._check)
         self.begin_turn()
+
+    def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
+        """See `Host.end_turn`."""
+        return self.dispatcher.end_turn(now_ns)
 
     def _watch(self, table: LockTable) -> None:
         """Wrap a lock table so that its invariants are checked after each batch of commands."""

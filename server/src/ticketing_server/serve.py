@@ -93,13 +93,14 @@ class Service:
         self.state.driver = self.driver
         self.server = Server(
             settings,
-            dispatcher=self.driver.node if self.driver is not None else None,
+            node=None if self.driver is None else (self.driver.node, self.driver.end_turn),
             after_turn=self.driver.after_turn if self.driver is not None else None,
             tls=self.tls.context if self.tls is not None else None,
             on_event=self._on_event,
         )
         self.state.grants_held_s = self._grants_held_s
         guard(self.server.dispatcher, self._on_broken_state)
+        guard(self.server, self._on_broken_state, ["end_turn"])
         if self.driver is not None:
             guard(self.driver, self._on_broken_state, self.driver.KEEPS_PROMISES)
         self.http_addresses: tuple[Address, ...] = ()

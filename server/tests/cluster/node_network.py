@@ -109,7 +109,6 @@ class Host:
         self.node.configure(network.limits, (Named("test", SECRET),), network.now)
         self.unsynced.clear()
         self.interpreter = Interpreter(self)
-        self.node.before_applying = self.carry_out
         self.clients = {}
 
     def hello(self) -> PeerHello:
@@ -185,17 +184,13 @@ class Host:
 
     def turn(self) -> None:
         """Let the node process its pending input, and perform the I/O that it requests."""
-        outputs, self.deadline = self.node.end_turn(self.now)
+        outputs, self.deadline = self.interpreter.run_turn(self.node, self.now)
         for output in outputs:
             if output.connection in self.clients:
                 self.clients[output.connection].got(output)
         self.events += [event.name for event in self.node.take_events()]
-        self.carry_out()
         if self.syncs and self.unsynced:
             self.network.syncing.append(self)
-
-    def carry_out(self) -> None:
-        self.interpreter.carry_out(self.node.take_effects())
 
     def send(self, message: Message | Found) -> None:
         self.network.messages.append(message)

@@ -35,7 +35,6 @@ def empty_node(slot: int = 0, cluster_id: bytes = b"") -> ClusterNode:
 
 def is_founded(node: ClusterNode) -> bool:
     node.end_turn(1 * SECOND)
-    node.take_effects()
     return not node.is_empty
 
 
@@ -118,16 +117,14 @@ def founder() -> ClusterNode:
     node = empty_node()
     node.peer_up(hello(1), 0)
     node.peer_up(hello(2), 0)
-    node.end_turn(0)
-    save = node.take_effects().save
+    save = node.end_turn(0).save
     assert save is not None
     node.synced(save.number, 0)
     return node
 
 
 def told(node: ClusterNode, now_ns: int) -> list[int]:
-    node.end_turn(now_ns)
-    return [message.to for message in node.take_effects().now if isinstance(message, Found)]
+    return [message.to for message in node.end_turn(now_ns).now if isinstance(message, Found)]
 
 
 def test_members_without_a_log_are_told_of_the_founding_until_they_have_one() -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from node_network import FOREVER, SECOND, Host, Network, founded
-from ticketing_server.cluster.node import ClusterNode
+from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.protocol import constants_gen as c
 
 TURN_CALLS_MAX = 20_000
@@ -30,16 +30,16 @@ MANY = 3_000
 
 
 class Calls:
-    """Counts the function calls that nodes make in `end_turn`."""
+    """Counts the function calls that nodes make to end their turns."""
 
     def __init__(self) -> None:
         self.most = 0
-        """The highest number of function calls made by a single `end_turn`."""
+        """The highest number of function calls in a single turn."""
         self.all = 0
-        """The total number of function calls made in `end_turn`."""
+        """The total number of function calls in all turns."""
 
-    def end_turn(self, node: ClusterNode, now_ns: int) -> Any:
-        """Run the node's `end_turn` and count the function calls that it makes."""
+    def run_turn(self, *arguments: Any) -> Any:
+        """End a node's turn and count the function calls that it makes."""
         calls = 0
 
         def see(_frame: object, event: str, _argument: object) -> None:
@@ -48,7 +48,7 @@ class Calls:
 
         sys.setprofile(see)
         try:
-            return _end_turn(node, now_ns)
+            return _run_turn(*arguments)
         finally:
             sys.setprofile(None)
             self.most = max(self.most, calls)
@@ -201,7 +201,7 @@ ATTACKS = (
     flood, sets_that_wait, leave_with_many_sets, leases_end_together, releases_that_grant_sets,
     cancels_of_many_waiters, take_over,
 )  # fmt: skip
-_end_turn = ClusterNode.end_turn
+_run_turn = Interpreter.run_turn
 
 
 @pytest.mark.parametrize("strike", ATTACKS, ids=lambda strike: strike.__name__)
@@ -210,7 +210,7 @@ def test_no_turn_gets_long_and_others_are_answered(
 ) -> None:
     attack = Attack()
     calls = attack.calls
-    monkeypatch.setattr(ClusterNode, "end_turn", lambda node, now_ns: calls.end_turn(node, now_ns))
+    monkeypatch.setattr(Interpreter, "run_turn", lambda *arguments: calls.run_turn(*arguments))
     strike(attack)
     attack.settle()
     assert calls.most <= TURN_CALLS_MAX

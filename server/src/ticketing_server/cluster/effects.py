@@ -1,10 +1,10 @@
 """Carries out the effects of a node in the order that Raft requires.
 
 Any program that runs a node creates an `Interpreter` and gives it a `Machine`, which does the I/O.
-After each turn, the program passes the node's effects to the interpreter. After each sync, it
-reports the number of the last save that is on disk:
+The interpreter ends each of the node's turns. After each sync, the program reports the number of
+the last save that is on disk:
 
-    interpreter.carry_out(node.take_effects())
+    outputs, wake_ns = interpreter.run_turn(node, now_ns)
     interpreter.synced(number)
 
 The server, the simulator and the tests all use this module. The simulator can therefore detect a
@@ -16,7 +16,9 @@ from __future__ import annotations
 from collections import deque
 from typing import NamedTuple, Protocol
 
+from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import NO_EFFECTS, Compacted, NodeEffects
+from ticketing_server.dispatcher.interface import Output
 from ticketing_server.peers.messages import Found
 from ticketing_server.raft.messages import InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
@@ -83,6 +85,13 @@ class Interpreter:
         """
         self._unstored: Compacted | None = None
         """The snapshot that this node has created but not yet written to disk, if any."""
+
+    def run_turn(self, node: ClusterNode, now_ns: int) -> tuple[list[Output], int | None]:
+        """End a node's turn and perform its I/O. Return the clients' output and the deadline."""
+        self.carry_out(node.end_turn(now_ns))
+        outputs, wake_ns, effects = node.apply(now_ns)
+        self.carry_out(effects)
+        return outputs, wake_ns
 
     def carry_out(self, effects: NodeEffects) -> None:
         """Perform the I/O that the node has requested.

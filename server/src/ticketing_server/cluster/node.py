@@ -1,8 +1,8 @@
 """The dispatcher for cluster nodes and standalone durable servers.
 
 All changes go through a log, and the node itself does no I/O. In each turn (one cycle of input and
-output), the driver supplies the input and the current time, calls `end_turn`, and passes the result
-of `take_effects` to `effects.Interpreter`. The Raft core manages the log, `replica` applies it to
+output), the driver supplies the input and the current time, and then calls `end_turn` and `apply`;
+see `effects.Interpreter.run_turn`. The Raft core manages the log, `replica` applies it to
 the lock table, and `serving` handles clients.
 """
 
@@ -22,13 +22,13 @@ from ticketing_server.cluster.snapshots import Snapshots
 from ticketing_server.cluster.successor import Successor
 from ticketing_server.cluster.values import (
     NO_EFFECTS,
+    Applied,
     ClusterStatus,
     NodeEffects,
     NodeSettings,
     SnapshotPolicy,
 )
 from ticketing_server.cluster.versions import Versions
-from ticketing_server.dispatcher.interface import Output
 from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import SHARING_VERSION
@@ -97,13 +97,6 @@ class ClusterNode(Serving):
         """When the previous turn found the next TICK entry to be due, or 0 if it didn't."""
         self._backlog: deque[Entry] = deque()
         """Committed entries that have not been applied yet."""
-        self._effects: NodeEffects | None = None
-        self.before_applying: Callable[[], None] = _nothing
-        """A callback that runs just before committed entries are applied.
-
-        The driver can use it to start disk writes and send messages to peers without waiting for
-        the lock table to be updated.
-        """
         self._snapshots = Snapshots(
             self.raft, self.replica, policy or SnapshotPolicy(), len(snapshot or b""),
             (settings.slot, settings.slots),
@@ -287,17 +280,13 @@ class ClusterNode(Serving):
         """Return the node and cluster status."""
         return status.of(self)
 
-    def take_effects(self) -> NodeEffects:
-        """Return and clear the pending effects. Must be called after each `end_turn`."""
-        effects, self._effects = self._effects, None
-        return effects or NO_EFFECTS
-
     # Processing input and producing output
 
-    def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
-        """See `Dispatcher.end_turn`."""
-        if self._effects is not None:
-            raise RuntimeError("the effects of the previous turn were not taken")
+    def end_turn(self, now_ns: int) -> NodeEffects:
+        """Handle the turn's input and timers, and return what to save and send.
+
+        `apply` must follow. The disk and the peers can work while it updates the lock table.
+        """
         if now_ns >= self._timers.earliest_ns:
             self._do_timers(now_ns)
         raft = self.raft
@@ -310,33 +299,37 @@ class ClusterNode(Serving):
                 self._versions.raise_if_possible(self._term_version, now_ns)
         effects = raft.take(now_ns)
         self._backlog += effects.committed
-        self._effects = NodeEffects(
+        install, self._file_to_install = self._file_to_install, None
+        reconnect = tuple(sorted(self._reconnect)) if self._reconnect else ()
+        self._reconnect.clear()
+        return NodeEffects(
             effects.save, (*founded, *effects.now), tuple(effects.after_sync), effects.after,
-            self._file_to_install,
+            install, reconnect=reconnect,
         )  # fmt: skip
-        if self._reconnect:
-            self._effects = self._effects._replace(reconnect=tuple(sorted(self._reconnect)))
-            self._reconnect.clear()
+
+    def apply(self, now_ns: int) -> Applied:
+        """Apply committed entries, and return the replies. Call it after each `end_turn`."""
+        raft = self.raft
         if self._backlog:
-            self.before_applying()
             self._apply_backlog()
         self.readiness.update(self.replica.index)
-        self._add_effects(self._snapshots.advance())
-        self._file_to_install = None
+        effects = self._effects_of_applying()
         self.now_ns = raft.cluster_time(now_ns) if raft.role == LEADER else self.replica.stamp
         replies = self._take_replies() if self._replies else []
         if now_ns >= self._signs_of_life_ns:
             self._send_signs_of_life(now_ns)
-        return self._outputs(replies), self._wake_at(now_ns)
+        return Applied(self._outputs(replies), self._wake_at(now_ns), effects)
 
-    def _add_effects(self, make_snapshot: int | None) -> None:
-        """Add any snapshot, log compaction or shutdown actions to the pending effects."""
+    def _effects_of_applying(self) -> NodeEffects:
+        """Return any snapshot, log compaction or shutdown actions."""
+        make_snapshot = self._snapshots.advance()
         compacted, stop = self._snapshots.take_compacted(), self._why_stop()
-        if make_snapshot is not None or compacted is not None or stop:
-            self._effects = (self._effects or NO_EFFECTS)._replace(
-                make_snapshot=make_snapshot, compacted=compacted,
-                base_index=self.raft.log.base_index, stop=stop, retire=self.raft.is_reverted,
-            )  # fmt: skip
+        if make_snapshot is None and compacted is None and not stop:
+            return NO_EFFECTS
+        return NodeEffects(
+            make_snapshot=make_snapshot, compacted=compacted, base_index=self.raft.log.base_index,
+            stop=stop, retire=self.raft.is_reverted,
+        )  # fmt: skip
 
     def _why_stop(self) -> str:
         if self.raft.is_reverted:
@@ -515,7 +508,3 @@ class ClusterNode(Serving):
         self.successor.count_from(self.table)
         self._backlog.clear()
         self._snapshots.installed(replica, file_bytes)
-
-
-def _nothing() -> None:
-    """Do nothing."""

@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
+from ticketing_server.dispatcher.interface import Output
 from ticketing_server.peers.messages import Found
 from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.raft.messages import Message, Snapshot
@@ -85,7 +86,7 @@ class Compacted(NamedTuple):
 
 
 class NodeEffects(NamedTuple):
-    """The I/O operations that a node requests after `end_turn`.
+    """The I/O operations that a node requests in `end_turn` or `apply`.
 
     `effects.Interpreter` performs them in the correct order.
     """
@@ -118,6 +119,15 @@ class NodeEffects(NamedTuple):
 
 
 NO_EFFECTS = NodeEffects()
+
+
+class Applied(NamedTuple):
+    """The result of `ClusterNode.apply`."""
+
+    outputs: list[Output]
+    wake_ns: int | None
+    """The deadline for the next turn, or None if there is none."""
+    effects: NodeEffects
 
 
 class MemberStatus(NamedTuple):

@@ -8,7 +8,7 @@ turns::
     dispatcher.open(connection, peer, entropy, now_ns)     any number of times, in any order
     dispatcher.feed(connection, data, now_ns)
     dispatcher.close(connection)
-    outputs, deadline_ns = dispatcher.end_turn(now_ns)     once, after the turn's last socket read
+    outputs, deadline_ns = end_turn(now_ns)                once, after the turn's last socket read
 
 Times are integer nanoseconds of a clock that never goes backwards and keeps running while the
 machine is suspended. `end_turn` first handles all deadlines that have passed at its `now_ns`, then
@@ -62,6 +62,14 @@ class Output(NamedTuple):
     closes the socket immediately. In both cases, the dispatcher has already removed the connection,
     so the driver doesn't have to call `Dispatcher.close`.
     """
+
+
+EndTurn = Callable[[int], tuple[list[Output], int | None]]
+"""Processes a dispatcher's expired timers and new input at the given time.
+
+It returns the output, and the deadline for the next call (None if there is no deadline). In memory
+mode, it is a method of the dispatcher. A node's turn also involves its disk and its peers.
+"""
 
 
 class TicketInfo(NamedTuple):
@@ -287,12 +295,6 @@ class Dispatcher(Protocol):
         """Extend the connections' timeouts by a time in which the server couldn't run.
 
         Leases and waits are unaffected.
-        """
-
-    def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
-        """Process expired timers and new input.
-
-        Return the output, and the deadline for the next call (None if there is no deadline).
         """
 
     def configure(self, limits: Limits, secrets: Sequence[NamedSecret], now_ns: int) -> None:

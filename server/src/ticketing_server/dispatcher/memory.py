@@ -78,7 +78,7 @@ class StandaloneDispatcher(BaseDispatcher):
         return 0 if connection in self.late else PART_BYTES_OF_SETS
 
     def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
-        """See `Dispatcher.end_turn`."""
+        """See `interface.EndTurn`."""
         self.now_ns = now_ns
         timers = self._timers
         if now_ns >= timers.earliest_ns:

@@ -1,6 +1,6 @@
 """Connects a node to its disk, its peers and the snapshot subprocess.
 
-`ClusterNode` makes all the decisions but does no I/O. After each `end_turn` call,
+`ClusterNode` makes all the decisions but does no I/O. In each turn,
 `effects.Interpreter` tells `ClusterDriver` what to write and send, and the driver reports the
 results back asynchronously. The driver runs on the same event loop as the client listener.
 """
@@ -20,6 +20,7 @@ from typing import Any
 
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.effects import Interpreter
+from ticketing_server.dispatcher.interface import Output
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -111,7 +112,6 @@ class ClusterDriver:
         self._writer: Writer | None = None
         self._loop: asyncio.AbstractEventLoop
         self._interpreter = Interpreter(self)
-        self.node.before_applying = self._carry_out
         self._making_since_s: float | None = None
         self._met = self._identity.cluster_id
         self._announced_identity = self.identity()
@@ -214,20 +214,19 @@ class ClusterDriver:
 
     # Dispatcher processing cycle
 
-    def after_turn(self) -> bool:
-        """Perform the actions that the node requested in its last `end_turn` call.
+    def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
+        """See `interface.EndTurn`."""
+        return self._interpreter.run_turn(self.node, now_ns)
 
-        Return whether the server should read from clients.
-        """
+    def after_turn(self) -> bool:
+        """Note what the last turn has changed, and return whether to read from clients."""
         raft = self.node.raft
         if raft.log.last_term != self._last_term:
             self._last_term = raft.log.last_term
             if self.peers is not None:
                 self.peers.require(self.node.table_versions)
         if self.node.successor.succession is not self._succession:
-            # This comes first, because a snapshot may remove the first grant from the log.
             self._keep_succession()
-        self._carry_out()
         if raft.term != self._led[0] or raft.role != self._led[1] or raft.leader != self._led[2]:
             self._see_leader()
         cluster_id, _ = self._announced_identity
@@ -244,9 +243,6 @@ class ClusterDriver:
             self._writer.note_succession(self._succession)
         if self.peers is not None:
             self.peers.settings = replace(self.peers.settings, extras=self._card_extras())
-
-    def _carry_out(self) -> None:
-        self._interpreter.carry_out(self.node.take_effects())
 
     def send(self, message: Message | Found) -> None:
         """See `effects.Machine`."""
@@ -424,6 +420,9 @@ class ClusterDriver:
 
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.Machine`."""
+        if self.node.successor.succession is not self._succession:
+            # This comes first, because a snapshot may remove the first grant from the log.
+            self._keep_succession()
         begun_s, self._making_since_s = self._making_since_s or time.monotonic(), None
         self._log("info", "snapshot", {"index": snapshot.index, "bytes": len(file)}, "")
         if self._writer is not None:

@@ -21,7 +21,7 @@ from functools import partial
 from typing import Any, Literal
 
 from ticketing_server.dispatcher.crowd import Crowd
-from ticketing_server.dispatcher.interface import Dispatcher, Output, Peer
+from ticketing_server.dispatcher.interface import Dispatcher, EndTurn, Output, Peer
 from ticketing_server.dispatcher.memory import StandaloneDispatcher, first_token
 from ticketing_server.driver.clients.client_socket import (
     SMALL_READ_BYTES,
@@ -71,9 +71,10 @@ _REFUSED_FOR_FILES = (
 _OUT_OF_RESOURCES = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 
 
-def _memory_dispatcher(settings: Settings) -> Dispatcher:
+def _memory_dispatcher(settings: Settings) -> tuple[Dispatcher, EndTurn]:
     token = first_token(time.time_ns() // 1_000_000)
-    return StandaloneDispatcher(token, {3: SessionV3, 4: Session}, choose_table(settings))
+    memory = StandaloneDispatcher(token, {3: SessionV3, 4: Session}, choose_table(settings))
+    return memory, memory.end_turn
 
 
 class Server:
@@ -86,12 +87,12 @@ class Server:
         self,
         settings: Settings,
         *,
-        dispatcher: Dispatcher | None = None,
+        node: tuple[Dispatcher, EndTurn] | None = None,
         after_turn: Callable[[], bool] | None = None,
         tls: ssl.SSLContext | None = None,
         on_event: Callable[[Event], None] | None = None,
     ) -> None:
-        """Attach the server to `dispatcher`, or by default to a new memory-mode dispatcher.
+        """Attach the server to a node's dispatcher, or by default to a new one in memory mode.
 
         The server doesn't listen until `start` is called. The `after_turn` callback runs after each
         `end_turn` call, and returns whether to keep reading from clients. `tls` applies to all TCP
@@ -99,7 +100,7 @@ class Server:
         """
         self.settings = settings
         self.limits = settings.limits
-        self.dispatcher: Dispatcher = dispatcher or _memory_dispatcher(settings)
+        self.dispatcher, self.end_turn = node or _memory_dispatcher(settings)
         self.dispatcher.has_input = self._has_input
         self.reads_clients = True
         self._after_turn = after_turn
@@ -235,7 +236,7 @@ class Server:
         now_ns = clock_ns()
         if now_ns > self._stalls_at_ns:
             self.dispatcher.discount_stall(now_ns - self._stalls_at_ns, now_ns)
-        outputs, deadline_ns = self.dispatcher.end_turn(now_ns)
+        outputs, deadline_ns = self.end_turn(now_ns)
         self._stalls_at_ns = NEVER if deadline_ns is None else now_ns + _GAP_NS_MAX
         if self._after_turn is not None and self._after_turn() != self.reads_clients:
             self._read_clients(not self.reads_clients)
