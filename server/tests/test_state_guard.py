@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from patience import WAIT_S
 from plain_client import PlainClient
-from ticketing_server.cluster.node import ClusterNode
+from ticketing_server.cluster.serving import Serving
 from ticketing_server.dispatcher.memory import StandaloneDispatcher
 from ticketing_server.driver.guard import guard
 from ticketing_server.testing import ServerThread
@@ -25,7 +25,7 @@ CALLED_BY: dict[str, Callable[[socket.socket], object]] = {
     "end_turn": lambda client: None,
 }
 """Maps each dispatcher method to the client action that triggers it."""
-MODES = {"memory": StandaloneDispatcher, "durable": ClusterNode}
+MODES = {"memory": StandaloneDispatcher, "durable": Serving}
 
 
 def broken(*_: object) -> None:

@@ -116,7 +116,7 @@ class ClusterFaults(Faults):
 
     def _drain(self, host: ClusterHost) -> None:
         host.begin_turn()
-        host.node.drain(host.clock.now_ns())
+        host.node.serving.drain(host.clock.now_ns())
         host.later(500 * MS, "stop", self._stop, host)
 
     def _stop(self, host: ClusterHost) -> None:
@@ -228,7 +228,7 @@ class ClusterFaults(Faults):
             key = self.random.choice(sorted(seen.holders))
             token = seen.holders[key][-1]
             leader.begin_turn()
-            if leader.node.force_release(key, token):
+            if leader.node.serving.force_release(key, token):
                 self.world.count("forced release")
                 self.world.beliefs.forced.add(token)
 

@@ -170,11 +170,12 @@ class ClusterHost(Host):
         if settings.table_version > 1:
             cluster.upgraded.add(self.node_id)
         self.is_alive = True
-        self.node = self.dispatcher = ClusterNode(
+        self.node = ClusterNode(
             settings, restored, file, self._entropy(), self.clock.wall_ms,
             {3: SessionV3, 4: Session}, self.clock.now_ns(), TIMING, WINDOWS, self._policy,
             table_type=self.world.draw_table(),
         )  # fmt: skip
+        self.dispatcher = self.node.serving
         self._interpreter = Interpreter(self)
         self._has_failed = False
         self._said.clear()
@@ -192,7 +193,7 @@ class ClusterHost(Host):
 
     def configure(self) -> None:
         """Pass the current limits to the node."""
-        self.node.configure(self.limits, self.world.secrets, self.clock.now_ns())
+        self.node.serving.configure(self.limits, self.world.secrets, self.clock.now_ns())
 
     def crash(self, *, is_power: bool) -> None:
         """Kill the process.
@@ -279,7 +280,7 @@ class ClusterHost(Host):
             self.was_wiped = False
             self.world.count("node voted again after a wipe")
         self.has_work_on_its_way |= raft.role != LEADER
-        self.reads_clients = node.reads_clients
+        self.reads_clients = node.serving.reads_clients
 
     def retire(self) -> None:
         """See `effects.Machine`."""

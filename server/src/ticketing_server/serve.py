@@ -93,7 +93,7 @@ class Service:
         self.state.driver = self.driver
         self.server = Server(
             settings,
-            node=None if self.driver is None else (self.driver.node, self.driver.end_turn),
+            node=None if self.driver is None else (self.driver.node.serving, self.driver.end_turn),
             after_turn=self.driver.after_turn if self.driver is not None else None,
             tls=self.tls.context if self.tls is not None else None,
             on_event=self._on_event,
@@ -102,6 +102,7 @@ class Service:
         guard(self.server.dispatcher, self._on_broken_state)
         guard(self.server, self._on_broken_state, ["end_turn"])
         if self.driver is not None:
+            guard(self.driver.node, self._on_broken_state)
             guard(self.driver, self._on_broken_state, self.driver.KEEPS_PROMISES)
         self.http_addresses: tuple[Address, ...] = ()
         self.peer_addresses: tuple[Address, ...] = ()

@@ -106,7 +106,7 @@ class Host:
             lambda: WALL_MS, {3: SessionV3, 4: Session}, network.now, policy=network.policy,
             table_type=TABLES[(self.slot + self.starts) % len(TABLES)],
         )  # fmt: skip
-        self.node.configure(network.limits, (Named("test", SECRET),), network.now)
+        self.node.serving.configure(network.limits, (Named("test", SECRET),), network.now)
         self.unsynced.clear()
         self.interpreter = Interpreter(self)
         self.clients = {}
@@ -141,7 +141,7 @@ class Host:
         peered = Peered(0)
         peered.number = self.adopt(peered)
         drawn = peered.number.to_bytes(16, "big") * 2
-        self.node.open(peered.number, self.peer(), drawn, self.now)
+        self.node.serving.open(peered.number, self.peer(), drawn, self.now)
         self.turn()
         return peered
 
@@ -174,7 +174,7 @@ class Host:
 
     def feed(self, peered: Peered, data: bytes) -> None:
         """Feed in bytes received on a connection, and process them immediately."""
-        self.node.feed(peered.number, data, self.network.now)
+        self.node.serving.feed(peered.number, data, self.network.now)
         self.turn()
 
     def request(self, peered: Peered, name: str, **fields: Any) -> None:
@@ -188,7 +188,7 @@ class Host:
         for output in outputs:
             if output.connection in self.clients:
                 self.clients[output.connection].got(output)
-        self.events += [event.name for event in self.node.take_events()]
+        self.events += [event.name for event in self.node.serving.take_events()]
         if self.syncs and self.unsynced:
             self.network.syncing.append(self)
 

@@ -93,14 +93,14 @@ def test_a_transfer_sends_clients_to_the_new_leader() -> None:
     peered, _ = old.welcome(client=1)
     other, _ = old.welcome(client=2)
     assert old.node.transfer(None, network.now)
-    assert not old.node.reads_clients
+    assert not old.node.serving.reads_clients
     old.turn()
     network.settle()
     acquire(old, peered, 1)
     network.run(500 * MS)
     new = network.leader()
     assert new is not old
-    assert old.node.reads_clients
+    assert old.node.serving.reads_clients
     for client in (peered, other):
         # The old leader stepped down before it knew who the new leader was.
         assert client.take() == [("leader", {"leader": b""})]
@@ -133,7 +133,7 @@ def test_a_leader_that_is_cut_off_answers_nothing_and_gives_up() -> None:
     network.run(SECOND)
     assert late.take() == [("leader", {"leader": network.addresses[new.slot]})]
     network.agree()
-    (ticket,), _ = new.node.overview(10)
+    (ticket,), _ = new.node.serving.overview(10)
     assert ticket.token == token
 
 
@@ -168,7 +168,7 @@ def test_a_failover_keeps_the_queue() -> None:
     # The second waiter keeps its place ahead of the third, but isn't granted the key until its
     # client resends the request.
     assert third.take() == []
-    assert new.node.counters().waiters_held_back == 1
+    assert new.node.serving.counters().waiters_held_back == 1
     second, _ = new.welcome(client=2, connection=2)
     acquire(new, second, 1, wait_ms=FOREVER)
     network.settle()
@@ -261,9 +261,9 @@ def test_a_forced_release_goes_through_the_log() -> None:
     follower = leader.followers()[0]
     network.run(200 * MS)
     assert follower.node.table.tokens([b"k"])
-    assert not follower.node.force_release(b"k", token)
-    assert not leader.node.force_release(b"k", token + 1)
-    assert leader.node.force_release(b"k", token)
+    assert not follower.node.serving.force_release(b"k", token)
+    assert not leader.node.serving.force_release(b"k", token + 1)
+    assert leader.node.serving.force_release(b"k", token)
     leader.turn()
     network.settle()
     assert peered.take() == [("dropped", {"token": token, "reason": 2})]
@@ -277,7 +277,7 @@ def test_a_node_that_drains_does_not_take_the_lead() -> None:
     network = founded()
     old = network.leader()
     leaving, other = old.followers()
-    leaving.node.drain(network.now)
+    leaving.node.serving.drain(network.now)
     leaving.turn()
     late = leaving.open()
     assert [fields["code"] for _, fields in late.take()] == [10]

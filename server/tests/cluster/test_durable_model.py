@@ -104,7 +104,7 @@ class Both:
 
     def feed(self, number: int, data: bytes) -> None:
         self.plain.feed(number, data, self.network.now)
-        self.host.node.feed(number, data, self.network.now)
+        self.host.node.serving.feed(number, data, self.network.now)
 
     # Client actions
 
@@ -118,7 +118,7 @@ class Both:
         drawn_client = client if self.random.random() < 0.1 else 100 + number
         entropy = number.to_bytes(16, "big") + drawn_client.to_bytes(8, "big") + bytes(8)
         self.plain.open(number, peer, entropy, self.network.now)
-        self.host.node.open(number, peer, entropy, self.network.now)
+        self.host.node.serving.open(number, peer, entropy, self.network.now)
         self.turn()
         greeting = self.greetings[number]
         if protocol == 3:
@@ -195,17 +195,17 @@ class Both:
         elif what < 0.16:
             number = draw.choice(live)
             self.plain.close(number)
-            self.host.node.close(number)
+            self.host.node.serving.close(number)
             self.closed.add(number)
         elif what < 0.20:
             number = draw.choice(live)
             self.feed(number, self.request(number))
             self.plain.eof(number)
-            self.host.node.eof(number)
+            self.host.node.serving.eof(number)
         elif what < 0.23 and self.tokens:
             key, (token, _) = draw.choice(KEYS), draw.choice(self.tokens[-5:])
             forced = self.plain.force_release(key, token)
-            assert self.host.node.force_release(key, token) == forced
+            assert self.host.node.serving.force_release(key, token) == forced
         elif what < 0.45:
             self.advance(draw.choice((1, 50, 400, 3000)) * MS)
         else:

@@ -31,7 +31,7 @@ def overfull(size: int) -> tuple[Network, Host, Peered, int]:
     host.request(peered, "release", request_id=4, token=token, key=b"a")
     network.settle()
     token = dict(peered.take())["granted"]["token"]
-    host.node.check_held_keys()
+    host.node.serving.check_held_keys()
     return network, host, peered, token
 
 
@@ -52,7 +52,7 @@ def test_resent_requests_pass_after_a_failover() -> None:
     network.run(SECOND)
     host = network.leader()
     assert host is not old
-    host.node.check_held_keys()
+    host.node.serving.check_held_keys()
     peered, _ = host.welcome(client=1, connection=2)
     host.feed(peered, wait_for(2, b"a", b"b", b"c") + wait_for(3, b"c", b"d"))
     network.settle()

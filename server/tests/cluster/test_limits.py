@@ -65,7 +65,7 @@ def test_two_entries_are_unsynced_and_what_comes_meanwhile_is_the_next() -> None
     host.syncs = False
     for number in range(1, 8):
         host.feed(peered, requests(number, 1))
-        assert host.node.reads_clients
+        assert host.node.serving.reads_clients
     first = unsynced(host)
     assert len(first) == 2
     assert host.node.cluster_status().pending == 5 + 2
@@ -106,16 +106,16 @@ def test_nothing_is_read_while_a_whole_entry_waits() -> None:
     host.feed(peered, requests(1, 1))
     host.feed(peered, requests(2, 1))
     host.feed(peered, requests(3, REQUESTS_MAX - 1))
-    assert host.node.reads_clients
+    assert host.node.serving.reads_clients
     host.feed(peered, requests(REQUESTS_MAX + 2, 1))
-    assert not host.node.reads_clients
+    assert not host.node.serving.reads_clients
     # A client does not count as idle while the server is not reading from it.
     network.run(60 * SECOND)
     assert peered.close == "no"
     host.syncs = True
     host.turn()
     network.settle()
-    assert host.node.reads_clients
+    assert host.node.serving.reads_clients
     assert [name for name, _ in peered.take()].count("granted") == REQUESTS_MAX + 2
 
 
@@ -127,18 +127,20 @@ def test_a_connection_with_much_under_way_waits_and_others_are_read(count: int) 
     network.settle()
     host.syncs = False
     host.feed(busy, requests(1, count))
-    assert host.node.part_bytes(busy.number) == 0
-    assert host.node.part_bytes(quiet.number) > 0
-    assert host.node.reads_clients
+    assert host.node.serving.part_bytes(busy.number) == 0
+    assert host.node.serving.part_bytes(quiet.number) > 0
+    assert host.node.serving.reads_clients
     # Only the quiet client counts as idle. The busy client is exempt, because the server has
     # stopped reading from it.
     network.run(60 * SECOND)
-    reasons = [host.node.connections[peered.number].close_reason for peered in (busy, quiet)]
+    reasons = [
+        host.node.serving.connections[peered.number].close_reason for peered in (busy, quiet)
+    ]
     assert reasons == ["", "idle_timeout"]
     host.syncs = True
     host.turn()
     network.settle()
-    assert host.node.part_bytes(busy.number) > 0
+    assert host.node.serving.part_bytes(busy.number) > 0
 
 
 def test_a_busy_client_leaves_room_in_the_log_for_others() -> None:
@@ -162,9 +164,9 @@ def test_large_turns_are_cut_into_entries() -> None:
     assert [fields["request_id"] for _, fields in frames] == list(range(1, 10_001))
     sizes = [len(entry.payload) for entry in host.disk.entries.values()]
     assert max(sizes) <= BYTES_MAX
-    link = host.node.connections[peered.number].link
+    link = host.node.serving.connections[peered.number].link
     assert link is not None
-    assert host.node._queue.under_way(link) == 0
+    assert host.node.serving.queue.under_way(link) == 0
 
 
 def test_pings_are_answered_at_once() -> None:
@@ -183,9 +185,9 @@ def test_keep_alive_pings_keep_a_connection_open_without_a_turn() -> None:
     peered, _ = host.welcome(client=1)
     for _ in range(10):
         network.run(4 * SECOND)
-        assert host.node.keep_alive(peered.number, network.now)
+        assert host.node.serving.keep_alive(peered.number, network.now)
     network.run(20 * SECOND)
-    assert not host.node.keep_alive(peered.number, network.now)
+    assert not host.node.serving.keep_alive(peered.number, network.now)
 
 
 def test_part_of_a_request_is_never_mistaken_for_a_keep_alive_ping() -> None:
@@ -193,7 +195,7 @@ def test_part_of_a_request_is_never_mistaken_for_a_keep_alive_ping() -> None:
     peered, _ = host.welcome(client=1)
     network.settle()
     host.feed(peered, requests(1, 1)[:3])
-    assert not host.node.keep_alive(peered.number, network.now)
+    assert not host.node.serving.keep_alive(peered.number, network.now)
 
 
 def test_a_full_disk_alone_refuses_requests_until_there_is_room() -> None:
@@ -211,7 +213,7 @@ def test_a_full_disk_alone_refuses_requests_until_there_is_room() -> None:
     assert [fields["request_id"] for _, fields in peered.take()] == [1, 2]
     newcomer, welcome = host.welcome(client=2)
     assert welcome["role"] == 0
-    host.node.eof(newcomer.number)
+    host.node.serving.eof(newcomer.number)
     host.turn()
     assert newcomer.close == "linger"
     host.node.disk_full(False, network.now)
@@ -269,7 +271,7 @@ def test_a_drain_waits_for_what_is_on_its_way_to_the_disk() -> None:
     host.feed(peered, requests(1, 1))
     fields = {"request_id": 1, "wait_ms": FOREVER, "lease_ms": 9, "key": b"k1"}
     host.request(waiting, "acquire", **fields)
-    host.node.drain(network.now)
+    host.node.serving.drain(network.now)
     host.turn()
     assert peered.take() == []
     assert peered.close == "no"
@@ -292,7 +294,7 @@ def test_what_was_read_before_the_end_of_a_connection_is_answered() -> None:
         host.syncs = False
         host.feed(peered, requests(client, 1))
         if ends:
-            host.node.eof(peered.number)
+            host.node.serving.eof(peered.number)
             host.turn()
         else:
             host.feed(peered, b"?")
@@ -302,8 +304,8 @@ def test_what_was_read_before_the_end_of_a_connection_is_answered() -> None:
         network.settle()
         assert [name for name, _ in peered.take()] == ["granted", "error"][: 1 if ends else 2]
         assert peered.close == "linger"
-        assert host.node.connections == {}
-        assert host.node.counters().connections == {}
+        assert host.node.serving.connections == {}
+        assert host.node.serving.counters().connections == {}
 
 
 def test_a_long_log_is_applied_in_bounded_turns(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -29,7 +29,7 @@ def hello(slot: int, **changes: object) -> PeerHello:
 def empty_node(slot: int = 0, cluster_id: bytes = b"") -> ClusterNode:
     settings = NodeSettings(slot, 3, 100 + slot, cluster_id, False, (b"a", b"b", b"c"), 5000)
     node = ClusterNode(settings, Restored(), None, numbers(1), lambda: 1, {4: Session}, 0)
-    node.configure(Limits(), (Named("test", b"x"),), 0)
+    node.serving.configure(Limits(), (Named("test", b"x"),), 0)
     return node
 
 
@@ -301,7 +301,7 @@ def test_limits_of_the_term_are_those_of_its_leader() -> None:
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
     for host in network.hosts:
-        host.node.configure(
+        host.node.serving.configure(
             replace(Limits(), max_lease_ms=1000), (Named("test", SECRET),), network.now
         )
     leader.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=5000, key=b"k")
@@ -339,7 +339,7 @@ def test_empty_nodes_join_one_that_was_restored() -> None:
     network.run(SECOND)
     network.agree()
     assert all(host.node.raft.is_voter for host in network.hosts)
-    (ticket,), _ = network.hosts[0].node.overview(5)
+    (ticket,), _ = network.hosts[0].node.serving.overview(5)
     assert ticket.token == token
     network.crash(restored)
     network.run(2 * SECOND)

@@ -11,12 +11,12 @@ def visit(host: Host, times: int, gap_ns: int, first_hello: int = 1) -> None:
     """Let one client connect again and again, and leave after each welcome."""
     for number in range(first_hello, first_hello + times):
         peered, _ = host.welcome(7, number)
-        host.node.close(peered.number)
+        host.node.serving.close(peered.number)
         host.network.run(gap_ns)
 
 
 def returning(host: Host) -> int:
-    return host.node.redirects.returning(host.node.raft.now_ns)
+    return host.node.serving.redirects.returning(host.node.raft.now_ns)
 
 
 @pytest.mark.parametrize("gap_s", [1, 7])
@@ -36,9 +36,9 @@ def test_the_warning_names_the_leader_the_causes_and_the_way_out() -> None:
     leader = network.leader()
     follower = leader.followers()[0]
     visit(follower, 2, 5 * SECOND)
-    take = follower.node.take_events
+    take = follower.node.serving.take_events
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(follower.node, "take_events", list)
+        patch.setattr(follower.node.serving, "take_events", list)
         follower.welcome(7, 3)
         seen = [event.fields for event in take() if event.name == "client_returns"]
     (fields,) = seen
@@ -79,16 +79,16 @@ def test_only_new_clients_and_the_leaders_welcomes_are_counted() -> None:
     leader = network.leader()
     follower = leader.followers()[0]
     for host in (leader, follower):
-        host.node.close(host.open().number)
+        host.node.serving.close(host.open().number)
         host.greet(9, secret=b"wrong")
         visit(host, 3, MS)
-    counts = [host.node.redirects for host in (leader, follower)]
+    counts = [host.node.serving.redirects for host in (leader, follower)]
     assert [(each.new_clients, each.leader_welcomes) for each in counts] == [(0, 3), (1, 0)]
 
     network.isolate(follower)
     network.run(5 * SECOND)
     follower.welcome(8)
-    assert follower.node.redirects.new_clients == 1
+    assert follower.node.serving.redirects.new_clients == 1
 
 
 def test_a_crowd_is_noticed_in_bounded_memory() -> None:

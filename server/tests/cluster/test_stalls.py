@@ -82,13 +82,13 @@ class Attack:
         node = self.leader.node
         at = 0
         while at < len(data):
-            room = node.part_bytes(self.hostile.number)
+            room = node.serving.part_bytes(self.hostile.number)
             if room:
                 self.leader.feed(self.hostile, data[at : at + room])
                 at += room
             else:
                 self.ask()
-                while not node.part_bytes(self.hostile.number):
+                while not node.serving.part_bytes(self.hostile.number):
                     self.step()
 
     def ask(self) -> None:
@@ -100,7 +100,7 @@ class Attack:
     def step(self) -> bool:
         """Run one network step, and check whether the well-behaved client got its reply."""
         moved = self.network.step()
-        assert self.leader.node.reads_clients, "nobody is read because of one client"
+        assert self.leader.node.serving.reads_clients, "nobody is read because of one client"
         if self.quiet.take():
             self.slowest = max(self.slowest, self.calls.all - self._asked)
             self._asked = 0
@@ -148,7 +148,7 @@ def leave_with_many_sets(attack: Attack) -> None:
     attack.send(attack.acquire(b"k"))
     attack.send(b"".join(attack.acquire(b"k", key) for key in names(MANY, b"l")))
     attack.settle()
-    attack.leader.node.close(attack.hostile.number)
+    attack.leader.node.serving.close(attack.hostile.number)
     attack.leader.turn()
 
 

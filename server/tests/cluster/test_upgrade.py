@@ -219,6 +219,6 @@ def test_a_durable_server_rises_at_its_first_start() -> None:
 def test_an_old_durable_server_refuses_a_restricted_secret_before_its_first_term() -> None:
     (host,) = Network(1, old=[0]).hosts
     host.syncs = False
-    host.node.configure(Limits(), (Named("team", SECRET, b"team/"),), host.now)
+    host.node.serving.configure(Limits(), (Named("team", SECRET, b"team/"),), host.now)
     ((name, error),) = host.greet(version=5).take()
     assert (name, error["code"]) == ("error", ERROR_FORBIDDEN)

@@ -22,7 +22,8 @@ def shown(host: Host) -> tuple[str, str]:
     driver: Any = SimpleNamespace(node=host.node, not_ready=str, watch=watch)
     members = DriverKeeper(driver, is_alone=False).cluster_info().members
     status = pb.StatusResponse(
-        table_version=host.node.counters().table_version, members=map(answers._member, members)
+        table_version=host.node.serving.counters().table_version,
+        members=map(answers._member, members),
     )
     (line,) = [one for one in tables.status_table(status).splitlines() if "table version" in one]
     _, headline = health(ServerState("0", "python", Limits(), mode="cluster", driver=driver))

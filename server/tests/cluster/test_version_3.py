@@ -27,7 +27,9 @@ class Older:
         self.sent = 0
         self.close = "no"
         self.number = host.adopt(self)
-        host.node.open(self.number, host.peer(3), self.number.to_bytes(2, "big") * 16, host.now)
+        host.node.serving.open(
+            self.number, host.peer(3), self.number.to_bytes(2, "big") * 16, host.now
+        )
         host.turn()
         greeting, self.data = self.data, b""
         assert greeting[8:12] == bytes((0, 3, v3.MODE_CLUSTER, host.slot))
@@ -42,7 +44,7 @@ class Older:
         self.close = output.close
 
     def feed(self, data: bytes) -> None:
-        self.host.node.feed(self.number, data, self.host.now)
+        self.host.node.serving.feed(self.number, data, self.host.now)
         self.host.turn()
 
     def acquire(self, request_id: int, key: bytes = b"k", wait_s: int = 0) -> None:
@@ -115,7 +117,11 @@ def test_a_loss_of_the_lead_leaves_requests_undecided() -> None:
     assert older.close == "no"
     network.agree()
     # The version 3 client's waiter was removed when the term ended.
-    assert new.node.counters().waiters_attached == new.node.counters().waiters_held_back == 0
+    assert (
+        new.node.serving.counters().waiters_attached
+        == new.node.serving.counters().waiters_held_back
+        == 0
+    )
 
 
 def test_a_connection_serves_when_its_node_gains_the_lead() -> None:
@@ -149,7 +155,7 @@ def test_a_drain_answers_what_was_proposed_and_refuses_what_waits() -> None:
     holder.take()
     older.acquire(1, wait_s=200)
     older.acquire(2, key=b"x")
-    leader.node.drain(network.now)
+    leader.node.serving.drain(network.now)
     leader.turn()
     assert older.take() == []
     network.settle()
@@ -170,9 +176,9 @@ def test_what_is_refused_in_the_turn_of_a_loss_is_not_undecided() -> None:
     fields = {"request_id": 2, "wait_s": 0, "lease_s": 60, "key": b"k"}
     data = encode(SPEC, "client", "acquire", fields)
     # A request for a lease above the maximum is rejected immediately.
-    old.node.feed(older.number, data[:12] + b"\xff" + data[13:], network.now)
+    old.node.serving.feed(older.number, data[:12] + b"\xff" + data[13:], network.now)
     waits = encode(SPEC, "client", "acquire", {**fields, "request_id": 3})
-    old.node.feed(older.number, waits, network.now)
+    old.node.serving.feed(older.number, waits, network.now)
     network.now += 2 * SECOND
     old.turn()
     assert older.take() == [
@@ -189,7 +195,7 @@ def test_what_was_decided_before_a_connection_ended_is_answered_when_the_lead_is
     network.settle()
     older.acquire(1)
     # The connection closes, but the log entry recording the disconnect is lost.
-    old.node.eof(older.number)
+    old.node.serving.eof(older.number)
     old.turn()
     end = old.node.raft.log.last_index
     network.messages = [

@@ -23,7 +23,7 @@ def frame(name: str, request_id: int, key: bytes = b"k", **fields: Any) -> bytes
 def restrict(network: Network, prefix: bytes = b"team/") -> None:
     for host in network.hosts:
         secrets = (Named("test", SECRET), Named("team", TEAM, prefix))
-        host.node.configure(network.limits, secrets, network.now)
+        host.node.serving.configure(network.limits, secrets, network.now)
         host.turn()
 
 
@@ -68,7 +68,7 @@ def test_nothing_new_is_logged_while_a_node_is_old(read_bytes: int) -> None:
     pending = c.ERROR_UPGRADE_PENDING
     assert replies == {1: "granted", 2: pending, 3: pending, 4: "granted"}
     assert peered.close == "no"
-    assert leader.node.counters().errors[pending] == 2
+    assert leader.node.serving.counters().errors[pending] == 2
     # The followers' tables have version 1, and raise an error for anything newer.
     network.agree()
 

@@ -1,4 +1,4 @@
-"""The dispatcher for cluster nodes and standalone durable servers.
+"""A node of a cluster, or a standalone durable server.
 
 All changes go through a log, and the node itself does no I/O. In each turn (one cycle of input and
 output), the driver supplies the input and the current time, and then calls `end_turn` and `apply`;
@@ -13,11 +13,12 @@ from collections.abc import Callable, Iterator, Mapping
 
 from ticketing_server.cluster import entries, snapshot_file, status
 from ticketing_server.cluster.callers import Callers
+from ticketing_server.cluster.leadership import Leadership
 from ticketing_server.cluster.membership import Membership
 from ticketing_server.cluster.proposals import Proposals
 from ticketing_server.cluster.readiness import Readiness
 from ticketing_server.cluster.replica import Replica
-from ticketing_server.cluster.serving import ALONE, DISK_FULL, LOG_GONE, NOBODY, LeaderInfo, Serving
+from ticketing_server.cluster.serving import DISK_FULL, LOG_GONE, Serving
 from ticketing_server.cluster.snapshots import Snapshots
 from ticketing_server.cluster.successor import Successor
 from ticketing_server.cluster.values import (
@@ -31,7 +32,6 @@ from ticketing_server.cluster.values import (
 from ticketing_server.cluster.versions import Versions
 from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.limits import SHARING_VERSION
 from ticketing_server.protocol.session import SessionFactory
 from ticketing_server.raft.core import FOUNDING_TERM, Raft
 from ticketing_server.raft.messages import NOOP, Entry, InstallSnapshot, Message, Snapshot
@@ -54,8 +54,8 @@ the last one may exceed the budget.
 """
 
 
-class ClusterNode(Serving):
-    """A `Dispatcher` for one node. Its clock must keep running while the machine is suspended.
+class ClusterNode:
+    """One node. Its clock must keep running while the machine is suspended.
 
     `entropy` is an infinite iterator of random 64-bit numbers. `wall_ms` returns the Unix time in
     milliseconds, which is only used to choose tokens that are higher than those of a previous
@@ -72,11 +72,8 @@ class ClusterNode(Serving):
 
         Raise `ValueError` if the snapshot and the log don't match.
         """
-        slot = None if settings.is_durable_alone else settings.slot
-        super().__init__(sessions, slot, settings.table_version)
         self.settings = settings
         self.replica = snapshot_file.restore(restored.snapshot, snapshot, table_type)
-        self.table = self.replica.table
         if settings.is_durable_alone and restored.snapshot is None and not restored.entries:
             # A power loss in the first write may keep the vote, which would prevent the founding.
             restored = Restored()
@@ -86,8 +83,13 @@ class ClusterNode(Serving):
         self.successor = Successor(self.raft, settings.succession, self.table)
         self._versions = Versions(self.raft, self.members)
         self.readiness = Readiness(self.raft)
-        self._callers = Callers(self.connections)
+        leadership = Leadership(self.raft, self.members, self._versions)
+        self.serving = Serving(sessions, settings, leadership, self.replica)
+        """The `Dispatcher` to which the driver passes the clients' input."""
+        self._callers = Callers(self.serving.connections)
         self._proposals = Proposals(self.raft, self._callers)
+        self._leading_term = 0
+        """The term in which this node led at the end of the last turn, or 0."""
         self._tick_waits = False
         """Whether the next TICK entry is on hold because Raft isn't accepting proposals.
 
@@ -106,14 +108,8 @@ class ClusterNode(Serving):
         self._refused_while_full: set[int] = set()
         """The ids of the peers that sent a snapshot while this node's disk was full."""
         self._reconnect: set[int] = set()
-        self._advertised_id = b""
-        self._about_leader: tuple[int, PeerHello | None, int] | None = None
-        self._cached_leader = NOBODY
-        self._last_logged_leader = (NOBODY.slot, 0)
-        """The slot and term of the last leader that this node reported in its event log."""
         self.members.found_alone(now_ns)
-        self._advertise(self._leader_info, self.cluster_id)
-        self._update_leader(now_ns)
+        self.serving.update_leader(now_ns)
 
     # Called by the driver
 
@@ -148,7 +144,7 @@ class ClusterNode(Serving):
         except ValueError as error:
             meta, problem = None, str(error)
         if meta != message.snapshot:
-            self._event("snapshot_refused", text=problem)
+            self.serving.add_event("snapshot_refused", text=problem)
             self._reconnect.add(message.sender)
             return
         if message.term == FOUNDING_TERM:
@@ -195,24 +191,17 @@ class ClusterNode(Serving):
 
     def disk_full(self, is_full: bool, now_ns: int, cause: str = DISK_FULL) -> None:
         """Record whether the log has no room for more entries, and the cause."""
-        self._is_disk_full = is_full
-        self.full_cause = cause
         self.raft.disk_full(is_full=is_full, now_ns=now_ns)
         self._snapshots.disk_full(is_full)
         if not is_full:
             self._reconnect |= self._refused_while_full
             self._refused_while_full.clear()
-        if is_full and self._is_alone:
-            self._refuse_queued()
+        self.serving.set_full(is_full, cause)
 
     def log_gone(self, now_ns: int) -> None:
         """Refuse all requests of a single server, including those that will never be synced."""
-        self._is_disk_full, self.full_cause = True, LOG_GONE
         self.raft.disk_full(is_full=True, now_ns=now_ns)
-        lost = self._proposals.take_unsynced()
-        self._queue.applied(lost)
-        self._refuse_runs(lost)
-        self._refuse_queued()
+        self.serving.set_full(True, LOG_GONE, self._proposals.take_unsynced())
 
     def transfer(self, slot: int | None, now_ns: int) -> bool:
         """Start transferring leadership to the node in `slot`.
@@ -226,22 +215,12 @@ class ClusterNode(Serving):
                 return False
         return self.raft.transfer(now_ns, target) is not None
 
-    def drain(self, now_ns: int) -> None:
-        """See `Dispatcher.drain`. Connections are closed once their requests have been applied."""
-        super().drain(now_ns)
-        self.raft.is_leaving = not self._is_alone
-
     # State
 
     @property
-    def reads_clients(self) -> bool:
-        """Whether the driver may read from clients. If false, all client input is paused."""
-        hands_over = self.raft.role == LEADER and self.raft.transfer_target is not None
-        return not hands_over and not self._queue.is_full
-
-    @property
-    def _is_up_to_date(self) -> bool:
-        return 0 < self._leading_term == self.replica.term
+    def table(self) -> Table:
+        """The lock table."""
+        return self.replica.table
 
     @property
     def needs_turn(self) -> bool:
@@ -253,7 +232,7 @@ class ClusterNode(Serving):
         raft = self.raft
         if raft.role == FOLLOWER:
             return bool(self._leading_term or raft.leader is None or raft.has_output)
-        is_steady = self._leader_info.role == c.ROLE_LEADER and not self._tick_waits
+        is_steady = self.serving.leader_info.role == c.ROLE_LEADER and not self._tick_waits
         return not is_steady or raft.has_output or bool(self._backlog) or self._has_to_propose()
 
     @property
@@ -274,7 +253,7 @@ class ClusterNode(Serving):
     @property
     def pending(self) -> int:
         """The number of queued requests, plus the number of proposed entries not yet applied."""
-        return self._queue.requests + len(self._proposals)
+        return self.serving.queue.requests + len(self._proposals)
 
     def cluster_status(self) -> ClusterStatus:
         """Return the node and cluster status."""
@@ -287,16 +266,19 @@ class ClusterNode(Serving):
 
         `apply` must follow. The disk and the peers can work while it updates the lock table.
         """
-        if now_ns >= self._timers.earliest_ns:
-            self._do_timers(now_ns)
-        raft = self.raft
+        raft, serving = self.raft, self.serving
+        raft.is_leaving = serving.draining and not self.settings.is_durable_alone
         raft.tick(now_ns)
-        self._update_leader(now_ns)
+        serving.prepare_turn(now_ns)
+        if (term := raft.term if raft.role == LEADER else 0) != self._leading_term:
+            self._proposals, self._leading_term = Proposals(raft, self._callers), term
+            if term:
+                self._begin_term(term, max(now_ns, raft.now_ns))
         founded = self.members.founding_messages(now_ns)
         if self._leading_term:
             self._propose(now_ns)
-            if self._term_version < self.settings.table_version:
-                self._versions.raise_if_possible(self._term_version, now_ns)
+            if serving.term_version < self.settings.table_version:
+                self._versions.raise_if_possible(serving.term_version, now_ns)
         effects = raft.take(now_ns)
         self._backlog += effects.committed
         install, self._file_to_install = self._file_to_install, None
@@ -314,11 +296,9 @@ class ClusterNode(Serving):
             self._apply_backlog()
         self.readiness.update(self.replica.index)
         effects = self._effects_of_applying()
-        self.now_ns = raft.cluster_time(now_ns) if raft.role == LEADER else self.replica.stamp
-        replies = self._take_replies() if self._replies else []
-        if now_ns >= self._signs_of_life_ns:
-            self._send_signs_of_life(now_ns)
-        return Applied(self._outputs(replies), self._wake_at(now_ns), effects)
+        stamp = raft.cluster_time(now_ns) if raft.role == LEADER else self.replica.stamp
+        outputs, timers_ns = self.serving.take_outputs(now_ns, stamp)
+        return Applied(outputs, self._wake_at(now_ns, timers_ns), effects)
 
     def _effects_of_applying(self) -> NodeEffects:
         """Return any snapshot, log compaction or shutdown actions."""
@@ -338,8 +318,8 @@ class ClusterNode(Serving):
             return "this node was removed from its cluster; it keeps its files"
         return self._snapshots.diverged
 
-    def _wake_at(self, now_ns: int) -> int | None:
-        wake_at = min(self._timers.earliest_ns, self._proposals.wake_ns(self._queue))
+    def _wake_at(self, now_ns: int, timers_ns: int) -> int | None:
+        wake_at = min(timers_ns, self._proposals.wake_ns(self.serving.queue))
         self._tick_waits = False
         tick_at = self._tick_at(now_ns) if self._leading_term else NEVER
         self._no_tick_before_ns = 0 if tick_at == NEVER else tick_at
@@ -354,101 +334,37 @@ class ClusterNode(Serving):
             return now_ns
         return None if wake_at == NEVER else max(now_ns, wake_at)
 
-    def _update_leader(self, now_ns: int) -> None:
-        """Check for a leader change, update any dependent state, and notify clients."""
-        raft = self.raft
-        # Don't let time go backwards: Raft may have been given a later timestamp when it handled a
-        # peer's message.
-        now_ns = max(now_ns, raft.now_ns)
-        leader_info = ALONE if self._is_alone else self._leader_info_at(now_ns)
-        changed = leader_info != self._leader_info
-        if changed or (not self._advertised_id and self.cluster_id):
-            self._advertised_id = self.cluster_id
-            self._advertise(leader_info, self.cluster_id)
-        term = raft.term if raft.role == LEADER else 0
-        if term != self._leading_term:
-            if self._leading_term:
-                self._proposals = Proposals(raft, self._callers)
-                self._end_serving()
-            if term:
-                self._begin_term(term, now_ns)
-        if changed:
-            self._announce_leader()
-            self._log_leader(leader_info.slot)
-
-    def _log_leader(self, slot: int) -> None:
-        led, logged = (slot, self.raft.term), self._last_logged_leader
-        if slot == NOBODY.slot:
-            self._event("leader_lost", slot=logged[0], term=logged[1])
-        elif led == logged:
-            self._event("leader_heard", slot=slot, term=self.raft.term)
-        else:
-            self._last_logged_leader = led
-            self._event("leader_changed", slot=slot, term=self.raft.term)
-
-    def _leader_info_at(self, now_ns: int) -> LeaderInfo:
-        raft = self.raft
-        leader = raft.named_leader(now_ns)
-        if leader is None:
-            return NOBODY
-        # This method is on the hot path, so its result is cached until one of these values changes.
-        about = (leader, self.members.hellos.get(leader), raft.history.changed_at)
-        if about != self._about_leader:
-            self._about_leader = about
-            self._cached_leader = self._leader_info_of(leader)
-        return self._cached_leader
-
-    def _leader_info_of(self, leader: int) -> LeaderInfo:
-        slot = self.members.slot_of(leader)
-        if slot is None:
-            return NOBODY
-        if leader == self.settings.node_id:
-            return LeaderInfo(c.ROLE_LEADER, slot, self.members.address_of(slot, leader))
-        if leader not in self.members.hellos:
-            # The leader just disconnected, so it is probably down. Report that there is no leader;
-            # clients are notified as soon as a new one is elected.
-            return NOBODY
-        return LeaderInfo(c.ROLE_FOLLOWER, slot, self.members.address_of(slot, leader))
-
-    def _ignores_prefixes(self) -> bool:
-        if self._leading_term or self._is_alone:
-            return self._term_version < SHARING_VERSION
-        # A follower knows the leader's version as soon as it has the first entry of the term.
-        raft = self.raft
-        is_known = self._leader_info.role == c.ROLE_FOLLOWER and raft.log.last_term == raft.term
-        return is_known and self._versions.of_log(self.replica) < SHARING_VERSION
-
     # The log
 
     def _begin_term(self, term: int, now_ns: int) -> None:
-        limits, grace_ms = self._limits, self.settings.failover_grace_ms
+        limits, grace_ms = self.serving.limits, self.settings.failover_grace_ms
         floor = self._wall_ms() << _TOKENS_PER_MS_BITS
         version = self._versions.for_new_term(self.replica)
         if version < self.settings.table_version:
-            self._event("upgrade_pending", table_version=version, text=_UPGRADE_PENDING)
+            self.serving.add_event("upgrade_pending", table_version=version, text=_UPGRADE_PENDING)
         elif version > self._versions.of_log(self.replica):
-            self._event("table_version", version=version, text=_RISEN)
-        self._begin_serving(term, version)
+            self.serving.add_event("table_version", version=version, text=_RISEN)
+        self.serving.begin_term(term, version)
         payload = entries.encode_noop(limits, grace_ms, floor, version)
         self.raft.propose(payload, now_ns, NOOP)
         self.members.elected(now_ns)
 
     def _propose(self, now_ns: int) -> None:
         """Propose the queued requests, and a TICK entry if one is due."""
-        if self._queue.size:
-            self._proposals.propose(self._queue, self.table, now_ns)
+        if self.serving.queue.size:
+            self._proposals.propose(self.serving.queue, self.table, now_ns)
         if now_ns < self._no_tick_before_ns:
             return
         if self._tick_at(now_ns) <= now_ns and self.raft.may_propose:
             self._proposals.tick(now_ns)
 
     def _has_to_propose(self) -> bool:
-        return self._queue.size > 0 and self._proposals.is_due(self._queue)
+        return self.serving.queue.size > 0 and self._proposals.is_due(self.serving.queue)
 
     def _tick_at(self, now_ns: int) -> int:
         # Every entry advances the lock table's clock, so queued requests make a TICK unnecessary.
         # On a slow disk, TICK entries would otherwise take every free place in the log.
-        if not self._leading_term or self._backlog or self._queue.size:
+        if not self._leading_term or self._backlog or self.serving.queue.size:
             return NEVER
         return self._proposals.tick_at(self.table.wake_at(), now_ns)
 
@@ -464,8 +380,6 @@ class ClusterNode(Serving):
             self._apply(backlog.popleft())
             work += self.table.work
         self.successor.look_at(self.table)
-        if self._leading_term:
-            self._name_events()
 
     def _may_apply(self) -> bool:
         # The leader replies to clients as it applies entries, so it must first confirm that it is
@@ -473,38 +387,29 @@ class ClusterNode(Serving):
         return self.raft.role != LEADER or self.raft.is_confirmed
 
     def _apply(self, entry: Entry) -> None:
-        replica = self.replica
         proposed = self._proposals.take(entry.index)
         if proposed is None:
             # No client of this node is waiting for this entry's replies, so they can be discarded.
-            replica.apply(entry)
+            self.replica.apply(entry)
             self.table.forget_events()
-        else:
-            before = len(self._replies)
-            replica.apply(entry, proposed.runs, self._replies)
-            if replies := self._replies[before:]:
-                now_ns = self.raft.now_ns
-                took_ns = self.raft.cluster_time(now_ns) - entry.stamp
-                queued = self._queue.requests
-                self._callers.answered(replies, proposed.requests, queued, took_ns, now_ns)
-            self._queue.applied(proposed.runs)
-            for number in proposed.ends:
-                self._mark_detached(number)
-            for number, frame in self.table.take_refused():
-                self._close_refused(number, frame)
+        elif replies := self.serving.apply(entry, proposed):
+            now_ns = self.raft.now_ns
+            took_ns = self.raft.cluster_time(now_ns) - entry.stamp
+            queued = self.serving.queue.requests
+            self._callers.answered(replies, proposed.requests, queued, took_ns, now_ns)
         self._snapshots.count(entry)
 
     def _founded(self, file: bytes | None) -> None:
         if file is not None:
             self._file_to_install = file
             self._install(snapshot_file.read(file, type(self.table))[1], len(file))
-        if not self._is_alone:
+        if not self.settings.is_durable_alone:
             pause_ns = self.table.grants_held_until or 0
-            self._event("cluster_founded", pause_ns=pause_ns, text=_FOUNDED)
+            self.serving.add_event("cluster_founded", pause_ns=pause_ns, text=_FOUNDED)
 
     def _install(self, replica: Replica, file_bytes: int) -> None:
         self.replica = replica
-        self.table = replica.table
+        self.serving.install(replica)
         self.successor.count_from(self.table)
         self._backlog.clear()
         self._snapshots.installed(replica, file_bytes)

@@ -9,24 +9,27 @@ leader changes, and is served whenever the node is the leader.
 from __future__ import annotations
 
 import hashlib
-from abc import abstractmethod
-from collections.abc import Container, Mapping
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping
 
+from ticketing_server.cluster.leadership import ALONE, NOBODY, UNKNOWN_SLOT, LeaderInfo, Leadership
+from ticketing_server.cluster.proposals import Proposed
 from ticketing_server.cluster.redirects import RETURNING_NS, Redirects
+from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.turn_queue import TurnQueue
+from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.base import PART_BYTES, SECOND, BaseDispatcher, new_output
 from ticketing_server.dispatcher.connections import ENDING, Connection, named
+from ticketing_server.dispatcher.interface import Output
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
-from ticketing_server.protocol.limits import SHARING_VERSION
+from ticketing_server.protocol.limits import SHARING_VERSION, Limits
 from ticketing_server.protocol.session import STANDALONE, Place, SessionFactory, Taken
 from ticketing_server.protocol.wire import Command
+from ticketing_server.raft.messages import Entry
 from ticketing_server.table import batches
 from ticketing_server.table.interface import Replies
 from ticketing_server.table.link import Link
 
-UNKNOWN_SLOT = c.SLOT_STANDALONE
 _NOT_LEADING = "this node does not lead; nothing was done"
 _UPGRADE_PENDING = (
     "limits and inspect need every node of the cluster to be upgraded and connected; nothing was"
@@ -58,18 +61,6 @@ In that state, the server reads only from clients with no outstanding requests.
 """
 
 
-class LeaderInfo(NamedTuple):
-    """The leader information advertised to clients."""
-
-    role: int
-    slot: int
-    address: bytes
-
-
-NOBODY = LeaderInfo(c.ROLE_UNKNOWN, UNKNOWN_SLOT, b"")
-ALONE = LeaderInfo(c.ROLE_STANDALONE, UNKNOWN_SLOT, b"")
-
-
 def fingerprint(cluster_id: bytes) -> bytes:
     """Return the cluster fingerprint, which clients can pin.
 
@@ -80,33 +71,30 @@ def fingerprint(cluster_id: bytes) -> bytes:
     return hashlib.sha256(c.FINGERPRINT_CONTEXT + cluster_id).digest()
 
 
-def _without(taken: Taken, places: Container[int]) -> Taken:
-    """Remove the requests at these positions. Pings are frames, but not requests."""
-    frames, kept, at, place = taken.frames, [], 0, 0
-    while at < len(frames):
-        end = at + wire.HEADER_BYTES + (frames[at + 1] << 8 | frames[at + 2])
-        if frames[at] != c.OP_PING:
-            if place not in places:
-                kept.append(frames[at:end])
-            place += 1
-        at = end
-    commands = [command for place, command in enumerate(taken.commands) if place not in places]
-    return Taken(b"".join(kept), commands, taken.closing)
-
-
 class Serving(BaseDispatcher):
-    """The part of a node that handles clients."""
+    """The `Dispatcher` of a node, which is the part that handles its clients.
+
+    The node takes requests from `queue`, and has them applied once they are committed. This class
+    never calls the node: it only reads `Leadership`.
+    """
 
     def __init__(
-        self, sessions: Mapping[int, SessionFactory], slot: int | None, table_version: int
-    ) -> None:
-        """`slot` is None for a standalone server. `table_version` is the highest one supported."""
-        self._is_alone = slot is None
-        super().__init__(sessions, STANDALONE if slot is None else Place(c.MODE_CLUSTER, slot))
-        self._leader_info = ALONE if self._is_alone else NOBODY
-        self._leading_term = 0
+        self, sessions: Mapping[int, SessionFactory], settings: NodeSettings,
+        leadership: Leadership, replica: Replica,
+    ) -> None:  # fmt: skip
+        """Start without clients. Call `update_leader` before the first one connects."""
+        self._is_alone = settings.is_durable_alone
+        place = STANDALONE if self._is_alone else Place(c.MODE_CLUSTER, settings.slot)
+        super().__init__(sessions, place)
+        self._leadership = leadership
+        self.install(replica)
+        self.leader_info = ALONE if self._is_alone else NOBODY
+        self._advertised_id = b""
+        self._last_logged_leader = (NOBODY.slot, 0)
+        """The slot and term of the last leader that this node reported in its event log."""
+        self.leading_term = 0
         """The term in which this node is the leader, or 0 if it isn't the leader."""
-        self._term_version = table_version
+        self.term_version = settings.table_version
         """The table version of the term in which queued requests will be logged.
 
         A standalone server queues requests even before its term has begun.
@@ -117,11 +105,68 @@ class Serving(BaseDispatcher):
         self._is_overfull = False
         """Whether `check_held_keys` last found more held keys than their limit allows."""
         self.redirects = Redirects()
-        self._queue = TurnQueue()
+        self.queue = TurnQueue()
         self._replies: Replies = []
         self._unanswered: set[int] = set()
         """The connections that were not being read at the last look, and got no reply since."""
         self._signs_of_life_ns = 0
+        self._advertise(self.leader_info)
+
+    # Called by the node
+
+    @property
+    def limits(self) -> Limits:
+        """The limits with which this node begins a term."""
+        return self._limits
+
+    def install(self, replica: Replica) -> None:
+        """Serve from this replica, which comes from a snapshot."""
+        self._replica, self.table = replica, replica.table
+
+    def add_event(self, name: str, **fields: object) -> None:
+        """Add one of the node's own events to those that `take_events` returns."""
+        self._event(name, **fields)
+
+    def set_full(self, is_full: bool, cause: str, unsynced: Iterable[batches.TurnRun] = ()) -> None:
+        """Record whether the log has no room, and why. If so, a single server refuses requests.
+
+        `unsynced` has the requests that were proposed, but will never reach the disk.
+        """
+        self._is_disk_full, self.full_cause = is_full, cause
+        if is_full and self._is_alone:
+            runs = [*unsynced]
+            self.queue.applied(runs)
+            runs += self.queue
+            self.queue.clear()
+            self._refuse_runs(runs)
+
+    def prepare_turn(self, now_ns: int) -> None:
+        """Handle the connections' timers, and any change of leader."""
+        if now_ns >= self._timers.earliest_ns:
+            self._do_timers(now_ns)
+        self.update_leader(now_ns)
+
+    def apply(self, entry: Entry, proposed: Proposed) -> Replies:
+        """Apply an entry that came from `queue`, and return the replies that it causes."""
+        before = len(self._replies)
+        self._replica.apply(entry, proposed.runs, self._replies)
+        self.queue.applied(proposed.runs)
+        for number in proposed.ends:
+            connection = self.connections.get(number)
+            if connection is not None and connection.state is ENDING:
+                connection.detached = True
+        for number, frame in self.table.take_refused():
+            self._close_refused(number, frame)
+        self._name_events()
+        return self._replies[before:]
+
+    def take_outputs(self, now_ns: int, cluster_time_ns: int) -> tuple[list[Output], int]:
+        """Return the turn's output, and when the next connection's timer is due, or `NEVER`."""
+        self.now_ns = cluster_time_ns
+        replies = self._take_replies() if self._replies else []
+        if now_ns >= self._signs_of_life_ns:
+            self._send_signs_of_life(now_ns)
+        return self._outputs(replies), self._timers.earliest_ns
 
     # Input
 
@@ -137,17 +182,17 @@ class Serving(BaseDispatcher):
                 fed.heard_ns = now_ns
                 session.rest = whole[len(run.body) :]
                 if run.requests:
-                    self._queue.add(run)
+                    self.queue.add(run)
                 return
         super().feed(connection, data, now_ns)
 
     def _handshake(self, connection: Connection, data: bytes, now_ns: int) -> Link | None:
-        self._update_leader(now_ns)
+        self.update_leader(now_ns)
         return super()._handshake(connection, data, now_ns)
 
     def _receive(self, fed: Connection, link: Link, data: bytes) -> None:
         taken = fed.session.take(data, fed.out)
-        if fed.serves and self._term_version < SHARING_VERSION:
+        if fed.serves and self.term_version < SHARING_VERSION:
             taken = self._refuse_sharing(fed, taken)
         if self._is_overfull and fed.serves:
             taken = self._refuse_new_keys(fed, link, taken)
@@ -156,9 +201,9 @@ class Serving(BaseDispatcher):
             if not fed.serves or (self._is_disk_full and self._is_alone):
                 self._refuse_requests(fed, commands)
             elif fed.peer.protocol == _VERSION_3:
-                self._queue.add(batches.commands_of_version_3(link, commands))
+                self.queue.add(batches.commands_of_version_3(link, commands))
             else:
-                self._queue.add(batches.frames(link, taken.frames, commands))
+                self.queue.add(batches.frames(link, taken.frames, commands))
         if fed.out:
             self._speaking[link.number] = fed
         if taken.closing is not None:
@@ -176,7 +221,7 @@ class Serving(BaseDispatcher):
         code = c.ERROR_UPGRADE_PENDING
         self.errors[code] += len(refused)
         connection.out += [wire.error(code, _UPGRADE_PENDING, each) for each in refused.values()]
-        return _without(taken, refused)
+        return taken.without(refused)
 
     def check_held_keys(self) -> None:
         """Refuse requests for sets with new keys for as long as too many keys are held.
@@ -185,12 +230,8 @@ class Serving(BaseDispatcher):
         by waiting for them. The driver calls this method regularly if memory is limited.
         """
         table = self.table
-        self._is_overfull = self._is_up_to_date and table.held_keys > table.limits.held_keys
-
-    @property
-    @abstractmethod
-    def _is_up_to_date(self) -> bool:
-        """Whether this node is the leader, and has applied all entries of earlier terms."""
+        is_up_to_date = 0 < self.leading_term == self._replica.term
+        self._is_overfull = is_up_to_date and table.held_keys > table.limits.held_keys
 
     def _refuse_new_keys(self, connection: Connection, link: Link, taken: Taken) -> Taken:
         """Answer the sets that would add a key to the table, and return the other requests.
@@ -211,12 +252,12 @@ class Serving(BaseDispatcher):
             return taken
         self._event("limit_reached", resource="held_keys", limit=self.table.limits.held_keys)
         connection.out += [wire.OVERLOADED + request_id for request_id in refused.values()]
-        return _without(taken, refused)
+        return taken.without(refused)
 
     def _force_release(self, token: bytes, key: bytes) -> bool:
-        if not self._leading_term or self._is_disk_full:
+        if not self.leading_term or self._is_disk_full:
             return False
-        self._queue.add(batches.force_release(token, key))
+        self.queue.add(batches.force_release(token, key))
         return True
 
     def keep_alive(self, connection: int, now_ns: int) -> bool:
@@ -237,8 +278,8 @@ class Serving(BaseDispatcher):
         asking = self.connections.get(connection)
         if asking is None or asking.link is None:
             return PART_BYTES
-        under_way = self._queue.under_way(asking.link)
-        if self._queue.is_half_full:
+        under_way = self.queue.under_way(asking.link)
+        if self.queue.is_half_full:
             return 0 if under_way else QUIET_PART_BYTES
         return 0 if under_way >= UNDER_WAY_MAX else LOG_PART_BYTES
 
@@ -250,37 +291,39 @@ class Serving(BaseDispatcher):
         ]
         self._speaking[connection.number] = connection
 
-    def _refuse_queued(self) -> None:
-        """Reject all queued client requests. Internal commands stay in the queue."""
-        runs = list(self._queue)
-        self._queue.clear()
-        self._refuse_runs(runs)
-
     def _refuse_runs(self, runs: list[batches.TurnRun]) -> None:
+        """Reject the clients' requests among these runs, and queue the internal commands."""
         for run in runs:
             connection = self.connections.get(run.link.number)
             if run.kind not in (batches.FRAMES, batches.COMMANDS):
-                self._queue.add(run)
+                self.queue.add(run)
             elif connection is not None and connection.link is run.link:
                 self._refuse_requests(connection, batches.commands_in(run.kind, run.body))
 
     # Connections
 
+    def _ignores_prefixes(self) -> bool:
+        version: int | None = self.term_version
+        if not (self.leading_term or self._is_alone):
+            follows = self.leader_info.role == c.ROLE_FOLLOWER
+            version = self._leadership.leaders_version(self._replica) if follows else None
+        return version is not None and version < SHARING_VERSION
+
     def _connected(self, connection: Connection, link: Link) -> None:
-        connection.reported_leader = self._leader_info.slot
+        connection.reported_leader = self.leader_info.slot
         if connection.peer.protocol == _VERSION_3 and not self._is_alone:
-            connection.serves = bool(self._leading_term)
+            connection.serves = bool(self.leading_term)
         else:
-            connection.serves = self._leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
+            connection.serves = self.leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
         if connection.serves:
-            self._queue.add(batches.connect(link, self._term_version))
+            self.queue.add(batches.connect(link, self.term_version))
             if connection.peer.protocol != _VERSION_3:
                 self._direct[link.number] = connection
         if connection.peer.protocol != _VERSION_3:
             self._count_welcome(connection, link)
 
     def _count_welcome(self, connection: Connection, link: Link) -> None:
-        role, _, leader = self._leader_info
+        role, _, leader = self.leader_info
         if role == c.ROLE_LEADER:
             self.redirects.leader_welcomes += 1
         elif role == c.ROLE_FOLLOWER and self.redirects.add(
@@ -290,7 +333,7 @@ class Serving(BaseDispatcher):
 
     def _disconnected(self, connection: Connection, link: Link) -> None:
         if connection.serves:
-            self._queue.add(batches.detach(link))
+            self.queue.add(batches.detach(link))
 
     def connection_of(self, client: bytes) -> Connection | None:
         """Return a client's connection, or None if this node isn't serving that client."""
@@ -299,17 +342,37 @@ class Serving(BaseDispatcher):
 
     # The leader
 
-    @abstractmethod
-    def _update_leader(self, now_ns: int) -> None:
-        """Update `_leader_info`, and notify clients if the leader has changed."""
+    def update_leader(self, now_ns: int) -> None:
+        """Notify clients if the leader has changed, and stop serving if this node has lost."""
+        leadership = self._leadership
+        leader_info = ALONE if self._is_alone else leadership.leader_at(now_ns)
+        changed = leader_info != self.leader_info
+        if changed or (not self._advertised_id and leadership.cluster_id):
+            self._advertise(leader_info)
+        if self.leading_term and not leadership.leads_in(self.leading_term):
+            self._end_term()
+        if changed:
+            self._announce_leader()
+            self._log_leader(leader_info.slot, leadership.term)
 
-    def _advertise(self, leader_info: LeaderInfo, cluster_id: bytes) -> None:
+    def _log_leader(self, slot: int, term: int) -> None:
+        logged = self._last_logged_leader
+        if slot == NOBODY.slot:
+            self._event("leader_lost", slot=logged[0], term=logged[1])
+        elif (slot, term) == logged:
+            self._event("leader_heard", slot=slot, term=term)
+        else:
+            self._last_logged_leader = (slot, term)
+            self._event("leader_changed", slot=slot, term=term)
+
+    def _advertise(self, leader_info: LeaderInfo) -> None:
         """Set the leader and cluster information advertised to new clients."""
+        cluster_id = self._advertised_id = self._leadership.cluster_id
         digest = b"" if self._is_alone else fingerprint(cluster_id)
         if cluster_id and digest != self._authority.fingerprint:
             self._event("in_cluster", fingerprint=digest.hex())
         self.redirects.forget_visits()
-        self._leader_info = leader_info
+        self.leader_info = leader_info
         self._authority = self._authority._replace(
             role=leader_info.role,
             leader=leader_info.address,
@@ -319,7 +382,7 @@ class Serving(BaseDispatcher):
 
     def _announce_leader(self) -> None:
         """Announce the current leader to any clients that haven't been notified yet."""
-        slot, address = self._leader_info.slot, self._leader_info.address
+        slot, address = self.leader_info.slot, self.leader_info.address
         for connection in self.connections.values():
             is_older = connection.peer.protocol == _VERSION_3
             if not connection.is_established or (connection.serves and not is_older):
@@ -329,12 +392,12 @@ class Serving(BaseDispatcher):
                 connection.reported_leader = slot
                 self._send_raw(connection, frame)
 
-    def _begin_serving(self, term: int, table_version: int) -> None:
+    def begin_term(self, term: int, table_version: int) -> None:
         """Start serving clients as the leader for `term`.
 
         This includes any version 3 clients that are already connected.
         """
-        self._leading_term, self._term_version = term, table_version
+        self.leading_term, self.term_version = term, table_version
         if self._is_alone:
             return
         for connection in self.connections.values():
@@ -342,25 +405,23 @@ class Serving(BaseDispatcher):
             is_older = connection.peer.protocol == _VERSION_3
             if is_older and link is not None and connection.is_established:
                 connection.serves = True
-                self._queue.add(batches.connect(connection.new_link(link.client), table_version))
+                self.queue.add(batches.connect(connection.new_link(link.client), table_version))
 
-    def _end_serving(self) -> None:
+    def _end_term(self) -> None:
         """Stop serving clients after losing leadership.
 
         This closes the connections of version 4 or 5 that were being served.
         """
-        self._leading_term = 0
-        self._queue = TurnQueue()
+        self.leading_term = 0
+        self.queue = TurnQueue()
         self._replies.clear()
         for connection in list(self.connections.values()):
             link = connection.link
             if link is None:
                 continue
             served, connection.serves = connection.serves, False
-            frame = connection.session.know_leader(
-                self._leader_info.slot, self._leader_info.address
-            )
-            connection.reported_leader = self._leader_info.slot
+            frame = connection.session.know_leader(self.leader_info.slot, self.leader_info.address)
+            connection.reported_leader = self.leader_info.slot
             if connection.peer.protocol == _VERSION_3:
                 connection.new_link(link.client)
                 # Send pending replies first. Otherwise, `undecided` would treat requests that
@@ -386,9 +447,9 @@ class Serving(BaseDispatcher):
     # Timers
 
     @property
-    @abstractmethod
     def reads_clients(self) -> bool:
         """Whether the driver may read from clients. If false, all client input is paused."""
+        return not self._leadership.is_handing_over and not self.queue.is_full
 
     def _check_silence(self, connection: Connection, now_ns: int) -> None:
         if self._is_unread(connection):
@@ -401,7 +462,7 @@ class Serving(BaseDispatcher):
         """Tell clients whose pings are stuck behind their own requests that this node is alive."""
         self._signs_of_life_ns = now_ns + self._authority.keepalive_s * SECOND // 2
         before, self._unanswered = self._unanswered, set()
-        for client in self._queue.clients():
+        for client in self.queue.clients():
             connection = self.connection_of(client)
             if connection is None or connection.state is ENDING:
                 continue
@@ -414,12 +475,6 @@ class Serving(BaseDispatcher):
         return not self.reads_clients or not self.part_bytes(connection.number)
 
     # Outputs
-
-    def _mark_detached(self, number: int) -> None:
-        """Record that all requests from a closing connection have been applied."""
-        connection = self.connections.get(number)
-        if connection is not None and connection.state is ENDING:
-            connection.detached = True
 
     def _take_replies(self) -> Replies:
         """Return the replies of this turn's entries, joined for each connection."""

@@ -232,7 +232,7 @@ class ClusterDriver:
         cluster_id, _ = self._announced_identity
         if not cluster_id:
             self._announce_identity()
-        return self.node.reads_clients
+        return self.node.serving.reads_clients
 
     def _card_extras(self) -> CardExtras:
         return CardExtras(self.settings.limits.restart_grace_ms, self.node.successor.succession)

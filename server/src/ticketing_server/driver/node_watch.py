@@ -66,7 +66,7 @@ class NodeWatch:
             disk = "; this node's disk is slow" if self.slow_sync_s() else ""
             return f"no leader is known{reason and ': ' + reason}{disk}"
         if node.raft.is_full:
-            return node.full_cause
+            return node.serving.full_cause
         dead_ns = node.raft.timing.sync_dead_ns
         if node.raft.saves.waited_ns(clock_ns()) >= dead_ns:
             return f"the disk has not finished a write in {dead_ns / 1e9:g} s"
@@ -155,7 +155,7 @@ class NodeWatch:
             text = f"no log file can be created in {self._path}: {explain(error)}"
         if not is_full:
             text = "the log can grow again"
-            if self._node.full_cause == DISK_FULL:
+            if self._node.serving.full_cause == DISK_FULL:
                 text = "there is disk space for the log again"
         self._log("error" if is_full else "info", "disk_full", {"full": is_full}, text)
         return cause

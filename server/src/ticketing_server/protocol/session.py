@@ -7,7 +7,7 @@ that involves time or other connections, such as connection takeover, access and
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import NamedTuple, Protocol
 
 from ticketing_server.protocol import auth, wire
@@ -81,6 +81,19 @@ class Taken(NamedTuple):
     commands: list[Command]
     closing: Closing | None
     """An error, or None. If set, the connection is closed after `commands` are handled."""
+
+    def without(self, places: Container[int]) -> Taken:
+        """Remove the requests at these positions. Pings are frames, but not requests."""
+        frames, kept, at, place = self.frames, [], 0, 0
+        while at < len(frames):
+            end = at + wire.HEADER_BYTES + (frames[at + 1] << 8 | frames[at + 2])
+            if frames[at] != c.OP_PING:
+                if place not in places:
+                    kept.append(frames[at:end])
+                place += 1
+            at = end
+        commands = [command for place, command in enumerate(self.commands) if place not in places]
+        return Taken(b"".join(kept), commands, self.closing)
 
 
 class ClientSession(Protocol):

@@ -20,7 +20,7 @@ def node_families(driver: ClusterDriver) -> Iterator[Metric]:
     status = driver.node.cluster_status()
     yield from _raft_families(driver, status)
     yield from _peer_families(driver, status)
-    redirects = driver.node.redirects
+    redirects = driver.node.serving.redirects
     yield family(m.REDIRECTED_CLIENTS_TOTAL, redirects.new_clients)
     yield family(m.LEADER_WELCOMES_TOTAL, redirects.leader_welcomes)
     yield family(m.RETURNING_CLIENTS, redirects.returning(driver.node.raft.now_ns))
