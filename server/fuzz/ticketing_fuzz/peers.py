@@ -99,8 +99,8 @@ class _Transport:
 class _Host:
     """A stub host that checks incoming messages and ignores all other events."""
 
-    def identity(self) -> tuple[bytes, bool]:
-        return _CLUSTER, False
+    def hello(self) -> PeerHello:
+        return PeerHello(8, 1, _CLUSTER, False, b"127.0.0.1:2", (1, 1))
 
     def peer_up(self, hello: PeerHello) -> None:
         """Ignore the event."""
@@ -157,7 +157,7 @@ def run(data: bytes) -> None:
 
     Two are an authenticated peer's control and bulk connections. The third is unauthenticated.
     """
-    settings = PeerSettings(8, 1, (Address("127.0.0.1", 1),) * 3, b"127.0.0.1:2", (1, 1))
+    settings = PeerSettings(8, 1, (Address("127.0.0.1", 1),) * 3)
     peers = Peers(settings, PeerKeys((SECRET,)), _Host())
     peers.loop = cast(asyncio.AbstractEventLoop, _Loop())
     channels = [_connect(peers) for _ in (CONTROL, BULK, STRANGER)]

@@ -247,8 +247,7 @@ class Cluster:
 
     def _up(self, host: ClusterHost, hello: PeerHello) -> None:
         host.begin_turn()
-        if host.notes_cluster(hello.cluster_id):
-            host.node.peer_up(hello, host.clock.now_ns())
+        host.node.peer_up(hello, host.clock.now_ns())
 
     def _break(self, one: ClusterHost, other: ClusterHost) -> None:
         pair = (min(one.slot, other.slot), max(one.slot, other.slot))
@@ -281,12 +280,7 @@ class Cluster:
     def _is_linked(self, host: ClusterHost, target: ClusterHost) -> bool:
         pair = (min(host.slot, target.slot), max(host.slot, target.slot))
         link = self._links.get(pair)
-        if link is None or link.lives != tuple(self.hosts[slot].life for slot in pair):
-            return False
-        # A real node leaves an old peer in the turn in which its own version rises.
-        return self.world.is_plain or versions_fit(
-            host.node.table_versions, target.node.table_versions
-        )
+        return link is not None and link.lives == tuple(self.hosts[slot].life for slot in pair)
 
     def send_snapshot(self, host: ClusterHost, message: InstallSnapshot, file: bytes) -> None:
         """Send a snapshot from `host` to another node. This takes longer than sending a message."""
@@ -315,6 +309,10 @@ class Cluster:
     def snapshot_lost(self, host: ClusterHost, node_id: int) -> None:
         """Close the connection between two nodes, because a snapshot sent over it was lost."""
         self.world.count("snapshot lost")
+        self.disconnect(host, node_id)
+
+    def disconnect(self, host: ClusterHost, node_id: int) -> None:
+        """Close the connection between `host` and another node."""
         target = self.by_id(node_id)
         if target is not None and self._is_linked(host, target):
             self._break(host, target)

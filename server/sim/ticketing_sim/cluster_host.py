@@ -5,9 +5,10 @@ It runs the server's node and storage code without sockets or threads.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -18,7 +19,7 @@ from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
 from ticketing_server.dispatcher.interface import Output
 from ticketing_server.driver.disk.snapshotting import make_from
 from ticketing_server.peers import frames
-from ticketing_server.peers.messages import CardExtras, Found, PeerHello
+from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
@@ -26,7 +27,7 @@ from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import Append, InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import LEADER, Restored
-from ticketing_server.raft.succession import NO_SUCCESSION, Succession
+from ticketing_server.raft.succession import Succession
 from ticketing_server.raft.timing import Timing, Windows
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.replaced import write_replaced
@@ -52,7 +53,7 @@ _HALVES = 0.05
 
 
 class _Write(NamedTuple):
-    """A disk write: a batch of `Save` requests, a snapshot of the node, or its succession."""
+    """A disk write: a batch of `Save` requests, a snapshot of the node, or a small file."""
 
     saves: list[Save]
     install: bytes | None
@@ -61,7 +62,7 @@ class _Write(NamedTuple):
 
     Once the snapshot has been written, the log can be deleted up to that index.
     """
-    succession: Succession | None = None
+    write_file: Callable[[], None] | None = None
 
 
 class ClusterHost(Host):
@@ -113,8 +114,6 @@ class ClusterHost(Host):
         self._applied = 0
         self._said: dict[int, tuple[int, int]] = {}
         self._last_saved = 0
-        self._succession = NO_SUCCESSION
-        """The list of replaced clusters that was last handed to the disk."""
 
     # Starting and stopping
 
@@ -139,14 +138,13 @@ class ClusterHost(Host):
             world.count("start failed")
             return False
         store, restored, file, identity = opened
-        self._succession = stored_succession(opened)
         self.refused = ""
         self.is_damaged = False
         if store.notes:
             world.count("torn tail")
         self.store = store
         self._check_disk(identity.node_id, restored)
-        self._begin(restored, file, identity.cluster_id)
+        self._begin(restored, file, identity.cluster_id, stored_succession(opened))
         return True
 
     def _check_disk(self, node_id: int, restored: Restored) -> None:
@@ -158,14 +156,16 @@ class ClusterHost(Host):
         durable.check(self.name, restored, unsynced)
         self._queue, self._writing = [], []
 
-    def _begin(self, restored: Restored, file: bytes | None, cluster_id: bytes) -> None:
+    def _begin(
+        self, restored: Restored, file: bytes | None, cluster_id: bytes, succession: Succession
+    ) -> None:
         cluster = self.cluster
         settings = NodeSettings(
             slot=self.slot, slots=cluster.size, node_id=self.node_id, cluster_id=cluster_id,
             is_durable_alone=cluster.size == 1,
             addresses=tuple(b"n%d:%d" % (slot, PORT) for slot in range(cluster.size)),
             failover_grace_ms=self.failover_grace_ms, table_version=cluster.releases[self.slot],
-            restart_grace_ms=self.restart_grace_ms, succession=self._succession,
+            restart_grace_ms=self.restart_grace_ms, succession=succession,
         )  # fmt: skip
         if settings.table_version > 1:
             cluster.upgraded.add(self.node_id)
@@ -247,11 +247,7 @@ class ClusterHost(Host):
         lowest, highest = self.node.table_versions
         if highest > 1 or self.world.is_plain:
             highest += self.cluster.ahead[self.slot]
-        return PeerHello(
-            self.node_id, self.slot, self.node.cluster_id, self.node.is_empty,
-            b"n%d:%d" % (self.slot, PORT), (lowest, highest),
-            CardExtras(self.restart_grace_ms, self.node.successor.succession),
-        )  # fmt: skip
+        return self.node.hello()._replace(versions=(lowest, highest))
 
     # Turns (event loop iterations)
 
@@ -268,9 +264,6 @@ class ClusterHost(Host):
         node, cluster = self.node, self.cluster
         self._see_first_snapshot()
         self._check_applied()
-        if node.successor.succession is not self._succession:
-            self._succession = node.successor.succession
-            self._put(_Write([], None, None, self._succession))
         cluster.check_version(self)
         self.history.raft_checks.revealed(self.node_id, node.cluster_id)
         raft = node.raft
@@ -352,6 +345,14 @@ class ClusterHost(Host):
             self.world.count("snapshot installed")
         self._put(_Write([save], install, None))
 
+    def store_cluster_id(self, cluster_id: bytes) -> None:
+        """See `effects.Machine`."""
+        self._put(_Write([], None, None, partial(self.store.note_cluster, cluster_id)))
+
+    def store_succession(self, succession: Succession) -> None:
+        """See `effects.Machine`."""
+        self._put(_Write([], None, None, partial(write_replaced, self.directory, succession)))
+
     def _put(self, write: _Write) -> None:
         self._queue.append(write)
         self.go_on_writing()
@@ -415,24 +416,11 @@ class ClusterHost(Host):
             if held is None or snapshot.index > held.index:
                 self.store.put_snapshot(snapshot, file)
                 self.store.drop_below(base_index)
-        elif write.succession is not None:
-            write_replaced(self.directory, write.succession)
+        elif write.write_file is not None:
+            write.write_file()
         else:
             with self.cluster.aiming_at_new_terms(self, write.saves):
                 self.store.write(write.saves, write.install)
-
-    def notes_cluster(self, cluster_id: bytes) -> bool:
-        """Store a peer's cluster id if this node has none yet. Return False on a disk error."""
-        if cluster_id and not self.store.identity.cluster_id:
-            try:
-                self.store.note_cluster(cluster_id)
-            except Crashed:
-                self._lose_power()
-                return False
-            except OSError:
-                self._lose_disk()
-                return False
-        return True
 
     def _lose_disk(self) -> None:
         """Terminate the process because its disk has failed."""
@@ -478,13 +466,13 @@ class ClusterHost(Host):
         snapshot = message.snapshot
         file = self._interpreter.file_of(snapshot) or self.store.read_snapshot(snapshot.index)
         if file is None:
-            self.reconnect(message.to)
+            self.cluster.snapshot_lost(self, message.to)
         else:
             self.cluster.send_snapshot(self, message, file)
 
-    def reconnect(self, node_id: int) -> None:
+    def disconnect(self, node_id: int, reason: str) -> None:
         """See `effects.Machine`."""
-        self.cluster.snapshot_lost(self, node_id)
+        self.cluster.disconnect(self, node_id)
 
     def receive(self, sender: int, data: bytes) -> None:
         """Receive a frame from a peer. The frame is sometimes split across two socket reads."""

@@ -20,6 +20,7 @@ from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import Entry, HardState, InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
+from ticketing_server.raft.succession import NO_SUCCESSION, Succession
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.python.table import PythonTable
 from ticketing_spec.codec import client_nonce, encode, mac
@@ -39,6 +40,8 @@ class Disk:
         self.file: bytes | None = None
         self.entries: dict[int, Entry] = {}
         self.saves = 0
+        self.cluster_id = b""
+        self.succession = NO_SUCCESSION
 
     def write(self, save: Save, file: bytes | None) -> None:
         self.saves += 1
@@ -112,10 +115,7 @@ class Host:
         self.clients = {}
 
     def hello(self) -> PeerHello:
-        return PeerHello(
-            self.node_id, self.slot, self.node.cluster_id, self.node.is_empty,
-            self.network.addresses[self.slot], self.node.table_versions,
-        )  # fmt: skip
+        return self.node.hello()
 
     def followers(self) -> list[Host]:
         return [host for host in self.network.hosts if host is not self]
@@ -207,7 +207,13 @@ class Host:
     def make_snapshot(self, index: int) -> None:
         self.network.making.append((self, index))
 
-    def reconnect(self, node_id: int) -> None:
+    def store_cluster_id(self, cluster_id: bytes) -> None:
+        self.disk.cluster_id = cluster_id
+
+    def store_succession(self, succession: Succession) -> None:
+        self.disk.succession = succession
+
+    def disconnect(self, node_id: int, reason: str) -> None:
         self.network.broken.append((self.network.by_id[node_id], self))
 
     def retire(self) -> None:

@@ -10,6 +10,7 @@ from ticketing_server.cluster.values import Compacted, NodeEffects
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import HeartbeatReply, InstallSnapshot, Snapshot
 from ticketing_server.raft.saves import Save
+from ticketing_server.raft.succession import NO_SUCCESSION
 
 
 class Recorder:
@@ -43,16 +44,17 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
     interpreter.carry_out(
         NodeEffects(
             save, (ONE, install), (TWO,), 1, b"installed", 8, Compacted(snapshot(5), b"own"), 4,
-            (6, 7), "diverged",
+            ((6, "old"),), "diverged", met_cluster=b"met", succession=NO_SUCCESSION,
         )
     )  # fmt: skip
     assert machine.take() == [
+        ("disconnect", 6, "old"),
+        ("store_cluster_id", b"met"),
+        ("store_succession", NO_SUCCESSION),
         ("send", ONE),
         ("send_snapshot", install),
         ("save", save, b"installed"),
         ("store_snapshot", snapshot(5), b"own", 4),
-        ("reconnect", 6),
-        ("reconnect", 7),
         ("make_snapshot", 8),
         ("end", "diverged"),
     ]

@@ -352,3 +352,24 @@ def serve_alone(network: Network) -> int:
     host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=600_000, key=b"k")
     network.settle()
     return granted(peered.take())
+
+
+def test_the_first_cluster_that_a_node_meets_is_stored_once() -> None:
+    node = empty_node()
+    node.peer_up(hello(1), 0)
+    assert node.end_turn(0).met_cluster == b""
+    node.peer_up(hello(2, cluster_id=OTHER, is_empty=False), 0)
+    assert node.end_turn(0).met_cluster == OTHER
+    node.peer_up(hello(1, cluster_id=OTHER, is_empty=False), 0)
+    assert node.end_turn(0).met_cluster == b""
+
+
+def test_a_node_leaves_the_peers_that_cannot_read_its_log() -> None:
+    """REQ-UPGRADE-NEVERBACK"""
+    node = empty_node(1)
+    node.peer_up(hello(0), 0)
+    node.peer_up(hello(2, versions=(1, 1)), 0)
+    assert not node.end_turn(0).disconnect
+    members = Configuration(OTHER, ((0, 100), (1, 101), (2, 7)), 3)
+    node.found(Found(100, 101, founding_entry(members, TABLE_VERSION)), 0)
+    assert [peer for peer, _ in node.end_turn(0).disconnect] == [102]

@@ -20,7 +20,7 @@ from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.peers.frames import PeerMessage
 from ticketing_server.peers.handshake import Hello
-from ticketing_server.peers.messages import PeerHello
+from ticketing_server.peers.messages import CardExtras, PeerHello
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import (
     Append,
@@ -45,6 +45,7 @@ class Node:
         self.secret = secret
         self.cluster_id, self.is_empty = b"", True
         self.table_versions = (1, 1)
+        self.extras: CardExtras | None = None
         self.told: list[tuple[str, Any]] = []
         self.messages: list[PeerMessage] = []
         self.files: list[tuple[InstallSnapshot, bytes]] = []
@@ -53,6 +54,12 @@ class Node:
 
     def identity(self) -> tuple[bytes, bool]:
         return self.cluster_id, self.is_empty
+
+    def hello(self) -> PeerHello:
+        return PeerHello(
+            self.node_id, self.slot, *self.identity(), b"127.0.0.1:1", self.table_versions,
+            self.extras,
+        )  # fmt: skip
 
     def peer_up(self, hello: PeerHello) -> None:
         self.told.append(("up", hello))
@@ -73,9 +80,7 @@ class Node:
         self.events.append((name, fields, text))
 
     async def start(self, addresses: tuple[Address, ...], tls: dict[str, Any]) -> None:
-        settings = PeerSettings(
-            self.node_id, self.slot, addresses, b"127.0.0.1:1", self.table_versions
-        )
+        settings = PeerSettings(self.node_id, self.slot, addresses)
         self.peers = Peers(settings, PeerKeys((self.secret,), **tls), self)
         await self.peers.start([self.bound])
 
@@ -264,7 +269,7 @@ def test_a_founded_node_is_told_again_and_one_of_another_cluster_is_left() -> No
 
 
 @pytest.mark.parametrize("slot", [0, 1])
-def test_an_old_node_is_left_and_then_refused_once_the_table_version_rises(slot: int) -> None:
+def test_an_old_node_is_refused_once_the_table_version_rises(slot: int) -> None:
     """REQ-UPGRADE-NEVERBACK, whichever node dials."""
 
     def upgrade(node: Node) -> None:
@@ -275,7 +280,8 @@ def test_an_old_node_is_left_and_then_refused_once_the_table_version_rises(slot:
         async with nodes(change=upgrade) as made:
             new, old = made[slot], made[1 - slot]
             await until(lambda: bool(new.up() and old.up()))
-            new.peers.require((2, 2))
+            new.table_versions = (2, 2)
+            new.peers.disconnect(old.node_id, "too old")
             assert not new.up()
             await until(lambda: "peer_refused" in old.names())
             assert not old.up()
@@ -516,7 +522,7 @@ def test_a_link_that_breaks_at_each_large_packet_is_back_before_an_election(
             raise EOFError
 
     addresses = (Address("127.0.0.1", 1), Address("127.0.0.1", 2))
-    peers = Peers(PeerSettings(1, 0, addresses, b"", (1, 1)), PeerKeys((SECRET,)), None)
+    peers = Peers(PeerSettings(1, 0, addresses), PeerKeys((SECRET,)), None)
     peers.loop, peers._dial = SimpleNamespace(time=lambda: now_s[0]), dial
     monkeypatch.setattr(transport.asyncio, "sleep", sleep)
     with pytest.raises(EOFError):

@@ -22,6 +22,7 @@ from ticketing_server.dispatcher.interface import Output
 from ticketing_server.peers.messages import Found
 from ticketing_server.raft.messages import InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
+from ticketing_server.raft.succession import Succession
 
 
 class Machine(Protocol):
@@ -54,8 +55,14 @@ class Machine(Protocol):
         The log is already on disk up to that entry.
         """
 
-    def reconnect(self, node_id: int) -> None:
-        """Close the connection to a peer to force a reconnect."""
+    def store_cluster_id(self, cluster_id: bytes) -> None:
+        """Write the id into the identity file, before any later save."""
+
+    def store_succession(self, succession: Succession) -> None:
+        """Write the file `replaced`, before any later snapshot takes effect."""
+
+    def disconnect(self, node_id: int, reason: str) -> None:
+        """Close the connection to a peer, and send it nothing until it has connected again."""
 
     def retire(self) -> None:
         """Mark the data directory with `storage.retired.retire`. A call to `end` follows."""
@@ -101,6 +108,14 @@ class Interpreter:
         if effects is NO_EFFECTS:
             return
         machine = self._machine
+        for node_id, reason in effects.disconnect:
+            # This comes first, because the messages may have entries that an old peer can't read.
+            machine.disconnect(node_id, reason)
+        if effects.met_cluster:
+            machine.store_cluster_id(effects.met_cluster)
+        if effects.succession is not None:
+            # This comes before a snapshot, which may remove the first grant from the log.
+            machine.store_succession(effects.succession)
         # Send the messages before writing to disk, so that this node and its peers can write in
         # parallel.
         for message in effects.now:
@@ -120,8 +135,6 @@ class Interpreter:
         if effects.compacted is not None:
             self._unstored = effects.compacted
             machine.store_snapshot(*effects.compacted, effects.base_index)
-        for node_id in effects.reconnect:
-            machine.reconnect(node_id)
         if effects.make_snapshot is not None:
             machine.make_snapshot(effects.make_snapshot)
         if effects.retire:

@@ -40,6 +40,8 @@ class Membership:
         self._entropy = entropy
         self._met = settings.cluster_id
         """The id of the cluster that this node belongs to or has contacted, if any."""
+        self._has_stored_id = bool(settings.cluster_id)
+        self._id_to_store = b""
         self._founding_due_ns: dict[int, int] = {}
         """Maps each connected node with an empty log to the time when it should next be sent the
         cluster's first log entry."""
@@ -94,6 +96,8 @@ class Membership:
             self._raft.reconnected(hello.node_id)
         self.hellos[hello.node_id] = hello
         self._met = self._met or hello.cluster_id
+        if hello.cluster_id and not self._has_stored_id:
+            self._has_stored_id, self._id_to_store = True, hello.cluster_id
         # A peer can have a cluster id but no log, if it stopped after saving the id and before
         # saving the first entry.
         if hello.is_empty:
@@ -101,6 +105,11 @@ class Membership:
         else:
             self._founding_due_ns.pop(hello.node_id, None)
         self._let_join(hello, now_ns)
+
+    def take_met_cluster(self) -> bytes:
+        """Return the id of the first cluster that this node has met, if it is yet to be stored."""
+        cluster_id, self._id_to_store = self._id_to_store, b""
+        return cluster_id
 
     def down(self, node: int) -> None:
         """Record that a peer has disconnected."""

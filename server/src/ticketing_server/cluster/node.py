@@ -30,7 +30,7 @@ from ticketing_server.cluster.values import (
     SnapshotPolicy,
 )
 from ticketing_server.cluster.versions import Versions
-from ticketing_server.peers.messages import Found, PeerHello
+from ticketing_server.peers.messages import CardExtras, Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.session import SessionFactory
 from ticketing_server.raft.core import FOUNDING_TERM, Raft
@@ -46,6 +46,8 @@ _TOKENS_PER_MS_BITS = 20
 _UPGRADE_PENDING = "the table version can't rise until every node is upgraded and connected"
 _RISEN = "the table version has risen; older releases can't join or open this data any more"
 _FOUNDED = "all nodes were empty, so they have founded a new cluster, which knows no older tickets"
+_SNAPSHOT_REJECTED = "the snapshot from this peer was rejected"
+_TOO_OLD = "the table version has risen, and this peer doesn't support it"
 APPLIED_WORK_MAX = WORK_MAX
 """The work budget for applying log entries in one event loop iteration.
 
@@ -107,7 +109,10 @@ class ClusterNode:
         """The latest snapshot file from the leader, held until it is handed to the driver."""
         self._refused_while_full: set[int] = set()
         """The ids of the peers that sent a snapshot while this node's disk was full."""
-        self._reconnect: set[int] = set()
+        self._disconnect: dict[int, str] = {}
+        """The peers to disconnect from at the end of the turn, and the reasons."""
+        self._peers_checked_in = 0
+        """The log's last term when the peers' versions were checked, or 0 if one has connected."""
         self.members.found_alone(now_ns)
         self.serving.update_leader(now_ns)
 
@@ -145,7 +150,7 @@ class ClusterNode:
             meta, problem = None, str(error)
         if meta != message.snapshot:
             self.serving.add_event("snapshot_refused", text=problem)
-            self._reconnect.add(message.sender)
+            self._disconnect[message.sender] = _SNAPSHOT_REJECTED
             return
         if message.term == FOUNDING_TERM:
             self.members.found_with(message.snapshot, file, now_ns)
@@ -163,6 +168,7 @@ class ClusterNode:
     def peer_up(self, hello: PeerHello, now_ns: int) -> None:
         """Record that a peer has connected, or has updated the details in its hello message."""
         self.members.up(hello, now_ns)
+        self._peers_checked_in = 0
         if hello.extras is not None:
             self.successor.learn(hello.extras.succession, self.members.met)
 
@@ -194,7 +200,7 @@ class ClusterNode:
         self.raft.disk_full(is_full=is_full, now_ns=now_ns)
         self._snapshots.disk_full(is_full)
         if not is_full:
-            self._reconnect |= self._refused_while_full
+            self._disconnect |= dict.fromkeys(self._refused_while_full, _SNAPSHOT_REJECTED)
             self._refused_while_full.clear()
         self.serving.set_full(is_full, cause)
 
@@ -255,6 +261,15 @@ class ClusterNode:
         """The number of queued requests, plus the number of proposed entries not yet applied."""
         return self.serving.queue.requests + len(self._proposals)
 
+    def hello(self) -> PeerHello:
+        """Return what this node tells a peer about itself."""
+        settings = self.settings
+        return PeerHello(
+            settings.node_id, settings.slot, self.cluster_id, self.is_empty,
+            settings.addresses[settings.slot], self.table_versions,
+            CardExtras(settings.restart_grace_ms, self.successor.succession),
+        )  # fmt: skip
+
     def cluster_status(self) -> ClusterStatus:
         """Return the node and cluster status."""
         return status.of(self)
@@ -282,12 +297,21 @@ class ClusterNode:
         effects = raft.take(now_ns)
         self._backlog += effects.committed
         install, self._file_to_install = self._file_to_install, None
-        reconnect = tuple(sorted(self._reconnect)) if self._reconnect else ()
-        self._reconnect.clear()
         return NodeEffects(
             effects.save, (*founded, *effects.now), tuple(effects.after_sync), effects.after,
-            install, reconnect=reconnect,
+            install, disconnect=self._take_disconnects(),
+            met_cluster=self.members.take_met_cluster(),
         )  # fmt: skip
+
+    def _take_disconnects(self) -> tuple[tuple[int, str], ...]:
+        # The table version changes only together with the term of the log's last entry.
+        if self.raft.log.last_term != self._peers_checked_in:
+            self._peers_checked_in = self.raft.log.last_term
+            self._disconnect |= dict.fromkeys(self._versions.old_peers(self.replica), _TOO_OLD)
+        if not self._disconnect:
+            return ()
+        disconnect, self._disconnect = self._disconnect, {}
+        return tuple(sorted(disconnect.items()))
 
     def apply(self, now_ns: int) -> Applied:
         """Apply committed entries, and return the replies. Call it after each `end_turn`."""
@@ -304,11 +328,12 @@ class ClusterNode:
         """Return any snapshot, log compaction or shutdown actions."""
         make_snapshot = self._snapshots.advance()
         compacted, stop = self._snapshots.take_compacted(), self._why_stop()
-        if make_snapshot is None and compacted is None and not stop:
+        succession = self.successor.take_changed()
+        if make_snapshot is None and compacted is None and succession is None and not stop:
             return NO_EFFECTS
         return NodeEffects(
             make_snapshot=make_snapshot, compacted=compacted, base_index=self.raft.log.base_index,
-            stop=stop, retire=self.raft.is_reverted,
+            stop=stop, retire=self.raft.is_reverted, succession=succession,
         )  # fmt: skip
 
     def _why_stop(self) -> str:

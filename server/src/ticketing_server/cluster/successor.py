@@ -42,10 +42,17 @@ class Successor:
     def __init__(self, raft: Raft, succession: Succession, table: Table) -> None:
         """`table` is the node's lock table before any log entry is applied."""
         self.succession = succession
-        """The driver stores each new value, and tells it to the peers that connect."""
+        self._stored = NO_SUCCESSION
         self._raft = raft
         self._grants = 0
         self.count_from(table)
+
+    def take_changed(self) -> Succession | None:
+        """Return the record if it must be stored."""
+        if self.succession is self._stored:
+            return None
+        self._stored = self.succession
+        return self._stored
 
     def count_from(self, table: Table) -> None:
         """Start with a table from a snapshot, whose count of grants is arbitrary."""

@@ -107,15 +107,16 @@ class NodeEffects(NamedTuple):
     compacted: Compacted | None = None
     """A snapshot to store. Once it is on disk, the log up to `base_index` can be deleted."""
     base_index: int = 0
-    reconnect: tuple[int, ...] = ()
-    """The ids of the peers that sent an unusable snapshot.
-
-    The driver must reconnect to them, which prompts the leader to send another snapshot.
-    """
+    disconnect: tuple[tuple[int, str], ...] = ()
+    """The ids of the peers whose connections must be closed, each with the reason."""
     stop: str = ""
     """Why the process must exit. Empty if it can continue."""
     retire: bool = False
     """Whether the data directory must be marked first, so that the node can't start again."""
+    met_cluster: bytes = b""
+    """The id of a peer's cluster, to be stored so that this node never founds one of its own."""
+    succession: Succession | None = None
+    """The new contents of the file `replaced`, if they have changed."""
 
 
 NO_EFFECTS = NodeEffects()

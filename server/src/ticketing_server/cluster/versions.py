@@ -48,6 +48,11 @@ class Versions:
             self._known = (log.last_term, max(found))
         return self._known[1]
 
+    def old_peers(self, replica: Replica) -> list[int]:
+        """Return the connected peers that can't read this node's log."""
+        version = self.of_log(replica)
+        return [node for node, hello in self._members.hellos.items() if hello.versions[1] < version]
+
     def for_new_term(self, replica: Replica) -> int:
         """Return the version for the term that this node has just won."""
         self._transfer_at_ns = None

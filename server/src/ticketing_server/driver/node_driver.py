@@ -13,7 +13,6 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,11 +35,11 @@ from ticketing_server.driver.process import EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK
 from ticketing_server.driver.snapshot_waiters import SnapshotWaiters
 from ticketing_server.peers.frames import PeerMessage
 from ticketing_server.peers.handshake import Hello
-from ticketing_server.peers.messages import CardExtras, Found, PeerHello
+from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.raft.messages import AppendReply, InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import LEADER
-from ticketing_server.raft.succession import NO_SUCCESSION
+from ticketing_server.raft.succession import Succession
 from ticketing_server.settings.table import Settings
 from ticketing_server.storage.wal import REJOIN
 from ticketing_server.table.reports import Histogram
@@ -106,17 +105,12 @@ class ClusterDriver:
         for note in self._store.notes:
             self._log("warning", "data_dir", {"path": str(self._path)}, note)
         self.watch = NodeWatch(self.node, self._path, log)
-        self._succession = NO_SUCCESSION
-        """The list of replaced clusters that was last stored and announced."""
         self._begin_turn: Callable[[], int]
         self._writer: Writer | None = None
         self._loop: asyncio.AbstractEventLoop
         self._interpreter = Interpreter(self)
         self._making_since_s: float | None = None
-        self._met = self._identity.cluster_id
-        self._announced_identity = self.identity()
-        self._last_term = self.node.raft.log.last_term
-        """The term of the log's last entry. The table version changes only together with it."""
+        self._announced_identity = (self.node.cluster_id, self.node.is_empty)
         self._led: tuple[int, str, int | None] = (0, "", None)
         self._last_leader: tuple[int, int] = (0, 0)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -148,15 +142,10 @@ class ClusterDriver:
         threading.Thread(target=self._measure, name="wal-size", daemon=True).start()
         cluster = self.settings.cluster
         if cluster is not None and keys is not None:
-            self.peers = Peers(
-                PeerSettings(
-                    self._identity.node_id, cluster.slot, cluster.peers,
-                    str(cluster.clients[cluster.slot]).encode(), self.node.table_versions,
-                    console_address, self._card_extras(),
-                ),
-                keys,
-                self,
-            )  # fmt: skip
+            place = PeerSettings(
+                self._identity.node_id, cluster.slot, cluster.peers, console_address
+            )
+            self.peers = Peers(place, keys, self)
             await self.peers.start(bound)
             self.watch.peers = self.peers
         self._run(self.watch.run())
@@ -221,12 +210,6 @@ class ClusterDriver:
     def after_turn(self) -> bool:
         """Note what the last turn has changed, and return whether to read from clients."""
         raft = self.node.raft
-        if raft.log.last_term != self._last_term:
-            self._last_term = raft.log.last_term
-            if self.peers is not None:
-                self.peers.require(self.node.table_versions)
-        if self.node.successor.succession is not self._succession:
-            self._keep_succession()
         if raft.term != self._led[0] or raft.role != self._led[1] or raft.leader != self._led[2]:
             self._see_leader()
         cluster_id, _ = self._announced_identity
@@ -234,25 +217,25 @@ class ClusterDriver:
             self._announce_identity()
         return self.node.serving.reads_clients
 
-    def _card_extras(self) -> CardExtras:
-        return CardExtras(self.settings.limits.restart_grace_ms, self.node.successor.succession)
-
-    def _keep_succession(self) -> None:
-        self._succession = self.node.successor.succession
+    def store_cluster_id(self, cluster_id: bytes) -> None:
+        """See `effects.Machine`."""
         if self._writer is not None:
-            self._writer.note_succession(self._succession)
-        if self.peers is not None:
-            self.peers.settings = replace(self.peers.settings, extras=self._card_extras())
+            self._writer.note_cluster(cluster_id)
+
+    def store_succession(self, succession: Succession) -> None:
+        """See `effects.Machine`."""
+        if self._writer is not None:
+            self._writer.note_succession(succession)
 
     def send(self, message: Message | Found) -> None:
         """See `effects.Machine`."""
         if self.peers is not None:
             self.peers.send(message)
 
-    def reconnect(self, node_id: int) -> None:
+    def disconnect(self, node_id: int, reason: str) -> None:
         """See `effects.Machine`."""
         if self.peers is not None:
-            self.peers.disconnect(node_id, "the snapshot from this peer was rejected")
+            self.peers.disconnect(node_id, reason)
 
     def save(self, save: Save, install: bytes | None) -> None:
         """See `effects.Machine`."""
@@ -314,17 +297,12 @@ class ClusterDriver:
 
     # Called by peer connections
 
-    def identity(self) -> tuple[bytes, bool]:
-        """See `PeerHost.identity`."""
-        return self.node.cluster_id, self.node.is_empty
+    def hello(self) -> PeerHello:
+        """See `PeerHost.hello`."""
+        return self.node.hello()
 
     def peer_up(self, hello: PeerHello) -> None:
         """See `PeerHost.peer_up`."""
-        if hello.cluster_id and not self._met and self._writer is not None:
-            # This node now knows that a cluster exists, so it must never create one of its own,
-            # even after a restart.
-            self._met = hello.cluster_id
-            self._writer.note_cluster(hello.cluster_id)
         self._begin_turn()
         self.node.peer_up(hello, clock_ns())
 
@@ -370,7 +348,7 @@ class ClusterDriver:
         self._log("error" if fields.get("reason") == "double" else level, name, fields, text)
 
     def _announce_identity(self) -> None:
-        identity = self.identity()
+        identity = (self.node.cluster_id, self.node.is_empty)
         if identity != self._announced_identity:
             self._announced_identity = identity
             if self.peers is not None:
@@ -420,9 +398,6 @@ class ClusterDriver:
 
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.Machine`."""
-        if self.node.successor.succession is not self._succession:
-            # This comes first, because a snapshot may remove the first grant from the log.
-            self._keep_succession()
         begun_s, self._making_since_s = self._making_since_s or time.monotonic(), None
         self._log("info", "snapshot", {"index": snapshot.index, "bytes": len(file)}, "")
         if self._writer is not None:

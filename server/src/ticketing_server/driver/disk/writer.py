@@ -78,6 +78,7 @@ class Writer:
         self._events = events
         self._jobs: SimpleQueue[_Job] = SimpleQueue()
         self._was_full = False
+        self._unwritten: Succession | None = None
         self._staging = Lock()
         """A lock that prevents two snapshots from being written at the same time.
 
@@ -129,11 +130,12 @@ class Writer:
         self._jobs.put(_Call(lambda: self._store.note_cluster(cluster_id), done))
 
     def note_succession(self, succession: Succession) -> None:
-        """Store the clusters that this one has replaced, unless the disk is full."""
+        """Store the clusters that this one has replaced; on a full disk, with the next snapshot."""
 
         def write() -> None:
+            self._unwritten = succession
             try:
-                write_replaced(self._store.directory, succession)
+                self._write_succession()
             except OSError as error:
                 if not _is_temporary(error):
                     raise
@@ -229,7 +231,13 @@ class Writer:
         self._call_back(self._events.synced, saves[-1].number, time.perf_counter() - begun)
         return after
 
+    def _write_succession(self) -> None:
+        if self._unwritten is not None:
+            write_replaced(self._store.directory, self._unwritten)
+            self._unwritten = None
+
     def _mark(self, mark: Mark, drop_below: int) -> None:
+        self._write_succession()
         self._store.mark_snapshot(mark)
         self._store.drop_below(drop_below)
 

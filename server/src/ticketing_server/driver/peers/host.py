@@ -9,7 +9,7 @@ from typing import Protocol
 
 from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import Hello
-from ticketing_server.peers.messages import CardExtras, PeerHello
+from ticketing_server.peers.messages import PeerHello
 from ticketing_server.raft.messages import InstallSnapshot
 from ticketing_server.settings.addresses import Address
 
@@ -17,8 +17,8 @@ from ticketing_server.settings.addresses import Address
 class PeerHost(Protocol):
     """Handles messages and events from other nodes. All methods are called on the event loop."""
 
-    def identity(self) -> tuple[bytes, bool]:
-        """Return this node's cluster id (b"" if it has none yet), and whether its log is empty."""
+    def hello(self) -> PeerHello:
+        """Return what this node says about itself now."""
 
     def peer_up(self, hello: PeerHello) -> None:
         """Called when a peer connects, and whenever its cluster id or `is_empty` changes."""
@@ -47,10 +47,7 @@ class PeerSettings:
     slot: int
     addresses: tuple[Address, ...]
     """The address on which each node accepts peer connections, indexed by slot."""
-    client_address: bytes
-    table_versions: tuple[int, int]
     console_address: bytes = b""
-    extras: CardExtras | None = None
 
 
 @dataclass(slots=True)

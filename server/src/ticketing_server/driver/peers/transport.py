@@ -15,7 +15,6 @@ import socket
 import ssl
 import time
 from collections.abc import Coroutine, Sequence
-from dataclasses import replace
 from typing import Any
 
 from ticketing_server.driver.descriptors import explain
@@ -134,17 +133,12 @@ class Peers:
         for channel in [*self._handshaking, *self._halves.values(), *paired]:
             channel.check_secret(keys.secrets)
 
-    def require(self, table_versions: tuple[int, int]) -> None:
-        """Announce these table versions from now on, and leave the peers that support none."""
-        self.settings = replace(self.settings, table_versions=table_versions)
-        for pair in list(self._pairs.values()):
-            self.check_identity(pair)
-
     def identity_changed(self) -> None:
-        """Send this node's updated identity (`PeerHost.identity`) to all connected peers."""
+        """Send this node's cluster id, and whether its log is empty, to all connected peers."""
+        own = self.host.hello()
         for pair in list(self._pairs.values()):
             if self.check_identity(pair):
-                pair.send_identity(*self.host.identity())
+                pair.send_identity(own.cluster_id, own.is_empty)
 
     def console_address(self, slot: int) -> bytes:
         """Return the HTTP address that the node in a slot has announced, or nothing."""
@@ -230,13 +224,12 @@ class Peers:
         return Handshake(self._hello, self.keys.secrets, dialed=dialed)
 
     def _hello(self, channel: int, pair: int) -> Hello:
-        settings = self.settings
-        cluster_id, is_empty = self.host.identity()
+        settings, own = self.settings, self.host.hello()
         return Hello(
             channel, pair, os.urandom(NONCE_BYTES), settings.node_id, self._run_number,
-            settings.slot, len(settings.addresses), is_empty, cluster_id, settings.client_address,
-            settings.table_versions, console_address=settings.console_address,
-            extras=settings.extras,
+            settings.slot, len(settings.addresses), own.is_empty, own.cluster_id,
+            own.client_address, own.versions, console_address=settings.console_address,
+            extras=own.extras,
         )  # fmt: skip
 
     async def _dial_on(self, slot: int) -> None:
@@ -374,7 +367,8 @@ class Peers:
         if self.check_identity(pair):
             self._unreachable.pop(pair.slot, None)
             self.event("peer_up", pair.control.where, "", slot=pair.slot)
-            if not pair.control.has_presented(identity := self.host.identity()):
+            own = self.host.hello()
+            if not pair.control.has_presented(identity := (own.cluster_id, own.is_empty)):
                 # This node's identity changed during the handshake.
                 pair.send_identity(*identity)
             self.host.peer_up(pair.hello)
