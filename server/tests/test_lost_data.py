@@ -106,7 +106,9 @@ class TestDeletedWhileRunning:
                     assert b"the data directory is gone; nothing was done" in body
             eventually(lambda: logged(server, "data_dir_gone"), "the loss is logged")
             for text in (readiness(server), logged(server, "data_dir_gone")):
-                (wait_s,) = re.findall(r"--restart-grace (\d+)s", text)
+                # The path may now hold an earlier copy, on which the grace has no effect.
+                assert "--restart-grace" not in text
+                (wait_s,) = re.findall(r"wait (\d+) s", text)
                 assert 3_000 < int(wait_s) <= 3_610
             assert server.get("/healthz")
             assert server.call(lambda service: service.exit_code) == 0
@@ -121,7 +123,7 @@ class TestDeletedWhileRunning:
         with ServerThread(data_dir=str(tmp_path / "data"), restart_grace="1h") as server:
             wait_until_ready(server)
             shutil.rmtree(tmp_path / "data")
-            eventually(lambda: re.search(r"grace 3\d\d\ds", readiness(server)), "it says so", 20)
+            eventually(lambda: re.search(r"wait 3\d\d\d s", readiness(server)), "it says so", 20)
 
     def test_a_cluster_node_exits(self, tmp_path: Path) -> None:
         with ThreadCluster(tmp_path) as cluster:

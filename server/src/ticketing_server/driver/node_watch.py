@@ -129,9 +129,10 @@ class NodeWatch:
         left_s = math.ceil((restart_at_ns - clock_ns()) / 1e9)
         if left_s <= 0:
             return f"{text}; all leases have ended, so the server can be restarted now"
+        # The path may now hold an earlier copy of the directory, which no restart grace pauses.
         return (
-            f"{text}; a restart forgets all tickets, so wait {left_s} s until their leases have"
-            f" ended, or restart with --restart-grace {left_s}s"
+            f"{text}; a restart forgets tickets that are still held, so wait {left_s} s until their"
+            " leases have ended, and only then restart"
         )
 
     def slow_sync_s(self) -> float:
