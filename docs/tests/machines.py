@@ -222,6 +222,21 @@ class Site:
         self.start([machine])
         return machine
 
+    def restore_beside(self, old: Machine) -> None:
+        """Restore the other nodes as a new cluster, and wait until `old` has met it."""
+        others = [machine for machine in self.machines if machine is not old]
+        first = others[0]
+        first.admin("snapshot backup.snap")
+        for machine in self.machines:
+            machine.run("systemctl stop ticketing")
+        for machine in others:
+            machine.run("find /var/lib/ticketing -mindepth 1 -delete")
+        first.run("ticketing-admin restore --snapshot backup.snap --data-dir /var/lib/ticketing")
+        self.start(others)
+        old.boot()
+        eventually(lambda: all("two_clusters" in it.log for it in (first, old)), "both log it")
+        assert all(machine.is_running for machine in self.machines)
+
     def use(self, machines: Sequence[Machine]) -> None:
         endpoints = ",".join(f"{machine.host}:5225" for machine in machines)
         self.office.variables["TICKETING_URL"] = f"ticketings://{endpoints}"

@@ -48,6 +48,7 @@ def test_lost_directories_give_no_key_a_second_holder(site: Site, reader: Reader
     eventually(lambda: "data_dir_gone" in server.log, "the server notices")
     assert re.search(r"\d ?(s|min|m|h|d)\b", reader.run(why, server))
     assert site.office.attempt("ticketing acquire --no-wait another").returncode
+    eventually(lambda: "can be restarted now" in reader.run(why, server), "the lease ends")
     reader.run(restart, server)
     site.take("held")
     reader.saw(server.log)
@@ -70,6 +71,26 @@ def test_lost_directories_give_no_key_a_second_holder(site: Site, reader: Reader
     site.start(machines)
     assert site.is_paused("held")
     reader.saw(server.log)
+
+
+@follows("nodes.md#if-a-node-was-copied")
+def test_a_copied_node_and_its_original_stop_and_are_replaced(site: Site, reader: Reader) -> None:
+    a, b, c = site.cluster()
+    site.take("held")
+    copy = site.add(0)
+    a.run("tar -C /var/lib -cf node.tar ticketing || test $? = 1")
+    a.copy("node.tar", copy)
+    copy.run("tar -C /var/lib -xf node.tar")
+    copy.attempt("systemctl start ticketing")
+    for process in (a, copy):
+        assert process.exit_code() == 4
+        reader.saw(process.run("ls /var/lib/ticketing"))
+    reader.saw(b.log + c.log)
+    b.wait_until_ready()
+    reader.run(*reader.blocks("nodes.md#replacing-a-node"), a)
+    c.crash()
+    assert site.is_refused("held")
+    site.take()
 
 
 @follows(MOVE)

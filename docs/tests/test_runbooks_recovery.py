@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
 CHOOSE = "backup.md#choose-the-grace-and-the-lowest-token"
 RESTORE = "backup.md#restore-a-backup"
 RECOVER = "backup.md#when-a-majority-is-lost"
+UNDO = "backup.md#undo-a-stop"
 HOUR_OF_TOKENS = 3_600_000 << 20
 
 
@@ -120,7 +121,6 @@ def test_the_pause_of_a_single_server_is_shortened(site: Site, reader: Reader) -
     assert server.status()["tickets"] == 1
 
 
-@follows("backup.md#if-the-old-nodes-return")
 def test_an_old_majority_exits_once_its_successor_has_granted(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
     choose(reader, c, site.take(), grace="1d")
@@ -136,7 +136,7 @@ def test_an_old_majority_exits_once_its_successor_has_granted(site: Site, reader
         before = files_of(old)
         old.boot()
         assert old.exit_code() == 4
-        assert files_of(old) >= before
+        assert files_of(old) >= before | {"stopped-replaced"}
     assert c.is_running
     reader.run(join, a, b)
     assert site.is_refused("granted-by-the-successor")
@@ -168,6 +168,40 @@ def test_a_successor_that_has_granted_nothing_gives_way(site: Site, reader: Read
     reader.run(*reader.blocks("nodes.md#replacing-a-node"), c)
     assert site.is_refused("held")
     site.take()
+
+
+@follows("backup.md#if-the-old-nodes-return", UNDO)
+def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
+    a, b, c = site.cluster()
+    choose(reader, c, site.take("held"), grace="0s")
+    a.crash()
+    b.crash()
+    _, _, recover, join = reader.blocks(RECOVER)
+    reader.run(recover, dry_run(reader, [c]))
+
+    # Nothing is granted yet, so the recovered node gives way, and stays stopped without a peer.
+    a.boot()
+    assert c.exit_code() == 4
+    a.crash()
+    c.boot()
+    eventually(lambda: "is stopped" in c.log, "the recovered node refuses to start")
+    (undo,) = reader.blocks(UNDO)
+    reader.run(undo, c)
+    site.take(options="--lease 1s")
+
+    for old in (a, b):
+        old.boot()
+        assert old.exit_code() == 4
+    c.run("systemctl stop ticketing")
+    for old in (a, b):
+        old.boot()
+        eventually(lambda old=old: "is stopped" in old.log, "the old node refuses to start")
+    reader.run(undo, a, b)
+    reader.run(join, c)
+    assert site.is_refused("held")
+    site.take()
+    site.restore_beside(c)
+    reader.saw(a.log + c.log)
 
 
 @follows("grow.md", "grow.md#from-one-durable-server-to-a-cluster")

@@ -10,12 +10,13 @@ from pathlib import Path
 import pytest
 from patience import eventually, wait_until_ready
 from plain_client import PlainClient
-from test_lost_data import answer
-from thread_cluster import ThreadCluster, exit_code, logged
+from test_lost_data import answer, extend
+from thread_cluster import ThreadCluster, exit_code, logged, status
 from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.driver.peers import transport
 from ticketing_server.peers.handshake import Hello
 from ticketing_server.protocol import constants_gen as c
+from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.testing import ServerThread
 
 Capture = pytest.CaptureFixture[str]
@@ -33,6 +34,9 @@ def lost(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directories and a backup of a stopped cluster."""
     with ThreadCluster(tmp_path_factory.mktemp("lost")) as cluster:
         cluster.start(0, 1, 2, admin_listen="127.0.0.1:0")
+        with PlainClient(cluster.leader().address) as client:
+            (cluster.folder / "token").write_text(str(client.hold(b"old", lease_ms=3_600_000)))
+        eventually(lambda: all(status(n)["tickets"] for n in cluster.nodes.values()), "all have it")
         back_up(cluster.leader(), cluster.folder / "backup")
     return cluster.folder
 
@@ -131,6 +135,19 @@ class TestTokens:
         eventually(lambda: logged(cluster.nodes[1], "behind this node's"), "slot 1 warns")
 
 
+def files(cluster: ThreadCluster, slot: int) -> set[str]:
+    return {file.name for file in Path(cluster.path(slot)).iterdir()}
+
+
+def assert_stays_stopped(cluster: ThreadCluster, slot: int, file: str) -> None:
+    assert exit_code(cluster.nodes[slot]) == 4
+    assert file in logged(cluster.nodes[slot], "stop")
+    cluster.stop(slot)
+    with pytest.raises(UnusableDirectory, match=file):
+        cluster.start(slot)
+    del cluster.nodes[slot]
+
+
 class TestReturningMajority:
     def grant(self, cluster: ThreadCluster, slot: int = 0) -> None:
         cluster.start(slot)
@@ -138,12 +155,10 @@ class TestReturningMajority:
 
     def assert_old_nodes_exit(self, cluster: ThreadCluster, *slots: int) -> None:
         for slot in slots:
-            before = {file.name for file in Path(cluster.path(slot)).iterdir()}
+            before = files(cluster, slot)
             cluster.start(slot)
-            assert exit_code(cluster.nodes[slot]) == 4
-            assert logged(cluster.nodes[slot], "was replaced")
-            assert {file.name for file in Path(cluster.path(slot)).iterdir()} == before
-            cluster.stop(slot)
+            assert_stays_stopped(cluster, slot, "stopped-replaced")
+            assert files(cluster, slot) == before | {"stopped-replaced"}
         assert answer(cluster.leader(), b"key") == c.REPLY_TIMED_OUT
 
     @pytest.mark.parametrize(("survivor", "others"), [(0, (1, 2)), (2, (0, 1))])
@@ -188,17 +203,99 @@ class TestReturningMajority:
         cluster.start(1, 2)
         assert exit_code(cluster.nodes[2]) == 4
 
+    @pytest.mark.parametrize("restarts", [False, True])
+    def test_it_exits_once_a_node_has_joined_the_successor(
+        self, restarts: bool, cluster: ThreadCluster
+    ) -> None:
+        recover(cluster.path(0))
+        cluster.wipe(1)
+        cluster.start(0, 1)
+        cluster.leader()
+        if restarts:
+            cluster.stop()
+            cluster.start(0, 1)
+        self.assert_old_nodes_exit(cluster, 2)
+
+    @pytest.mark.parametrize("is_mark_lost", [False, True])
+    def test_it_exits_once_the_successor_has_confirmed_an_extension(
+        self, is_mark_lost: bool, cluster: ThreadCluster
+    ) -> None:
+        recover(cluster.path(0))
+        file = Path(cluster.path(0), "replaced")
+        before_the_extension = file.read_bytes()
+        cluster.start(0)
+        token = int((cluster.folder / "token").read_text())
+        assert extend(cluster.leader(), b"old", token) == c.REPLY_EXTENDED
+        if is_mark_lost:
+            cluster.stop()
+            file.write_bytes(before_the_extension)
+            cluster.start(0)
+        self.assert_old_nodes_exit(cluster, 1, 2)
+
+    def test_deleting_the_files_undoes_a_mistaken_recovery(self, cluster: ThreadCluster) -> None:
+        recover(cluster.path(0), "--restart-grace", "0")
+        self.grant(cluster)
+        self.assert_old_nodes_exit(cluster, 1, 2)
+        cluster.stop()
+        for slot in (1, 2):
+            Path(cluster.path(slot), "stopped-replaced").unlink()
+        cluster.start(1, 2)
+        assert answer(cluster.leader(), b"old") == c.REPLY_TIMED_OUT
+        assert answer(cluster.leader(), b"free") == c.REPLY_GRANTED
+
+    def test_a_stopped_node_can_be_recovered(self, cluster: ThreadCluster) -> None:
+        recover(cluster.path(0), "--restart-grace", "0")
+        self.grant(cluster)
+        self.assert_old_nodes_exit(cluster, 1)
+        cluster.stop()
+        recover(cluster.path(1), "--restart-grace", "0")
+        self.grant(cluster, 1)
+
+    def test_a_successor_that_has_confirmed_nothing_gives_way(self, cluster: ThreadCluster) -> None:
+        recover(cluster.path(0), "--restart-grace", "0")
+        cluster.start(0)
+        assert answer(cluster.leader(), b"old") == c.REPLY_TIMED_OUT
+        cluster.start(1, 2)
+        assert_stays_stopped(cluster, 0, "stopped-gave-way")
+        assert answer(cluster.leader(), b"free") == c.REPLY_GRANTED
+        assert not any(logged(node, "two_clusters") for node in cluster.nodes.values())
+
     def assert_successor_gives_way(self, cluster: ThreadCluster) -> None:
+        """The lone node exits, and records nothing."""
+        before = files(cluster, 0)
         cluster.start(1, 2)
         assert exit_code(cluster.nodes[0]) == 4
         cluster.stop(0)
+        assert files(cluster, 0) == before
         assert answer(cluster.leader(), b"free") == c.REPLY_GRANTED
 
-    def test_a_successor_that_has_not_granted_gives_way(self, cluster: ThreadCluster) -> None:
-        recover(cluster.path(0), "--restart-grace", "0")
-        cluster.start(0)
-        cluster.leader()
-        self.assert_successor_gives_way(cluster)
+    def test_two_recovered_nodes_both_exit_and_record_nothing(self, cluster: ThreadCluster) -> None:
+        for slot in (0, 1):
+            recover(cluster.path(slot))
+        cluster.start(0, 1)
+        for slot in (0, 1):
+            assert exit_code(cluster.nodes[slot]) == 4
+            assert not [name for name in files(cluster, slot) if name.startswith("stopped")]
+
+    def test_a_restored_cluster_stops_nobody_and_both_log_an_error(
+        self, cluster: ThreadCluster
+    ) -> None:
+        cluster.wipe(0, 1)
+        restore(cluster.folder / "backup", cluster.path(0), "--restart-grace", "0")
+        cluster.start(0, 1)
+        assert answer(cluster.leader(), b"key") == c.REPLY_GRANTED
+        cluster.start(2)
+        for node in cluster.nodes.values():
+            eventually(lambda n=node: "error" in logged(n, "two_clusters").lower(), "an error")
+            assert node.call(lambda service: service.exit_code) == 0
+
+    def test_recover_warns_that_a_drill_needs_another_secret(
+        self, cluster: ThreadCluster, capsys: Capture
+    ) -> None:
+        assert admin(["recover", "--data-dir", cluster.path(0)]) == 2
+        assert "another cluster secret" in capsys.readouterr().err
+        recover(cluster.path(0))
+        assert "another cluster secret" in capsys.readouterr().out
 
     def test_a_drill_never_stops_production(self, cluster: ThreadCluster) -> None:
         cluster.wipe(0)

@@ -114,6 +114,9 @@ class _Host:
         again = frames.decode(kind, body, message.sender, message.to)
         assert again == message, "a message is not what it was when it is sent on"
 
+    def receiving(self, node_id: int) -> None:
+        """Ignore the event."""
+
     def snapshot(self, message: raft.InstallSnapshot, file: bytes) -> None:
         """Ignore the event."""
 

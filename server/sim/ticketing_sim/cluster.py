@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 _LINK_TICK_NS = 100 * MS
 _BROKEN_NS = 50 * MS
+_CHUNK_NS = 500 * MS
 _RESTART_NS = 300 * MS
 _EVENTS_BETWEEN_COMPARISONS = 1_000
 _AIMED_STEPS = 6
@@ -67,6 +68,9 @@ class Cluster:
         """Nodes that are left down, slow or disconnected at the end of the run."""
         self.hosts = [self._make_host(slot) for slot in range(size)]
         self._links: dict[tuple[int, int], _Link] = {}
+        self.snapshot_ns = 0
+        """How long a snapshot takes to arrive in chunks, or 0 if it arrives in one piece."""
+        self._uploads: dict[tuple[int, int], InstallSnapshot] = {}
         self._compared_at = 0
         for host in self.hosts:
             self.world.schedule.after(random.randrange(100 * MS), "start", self.start, host)
@@ -166,8 +170,11 @@ class Cluster:
     def stopped(self, host: ClusterHost, reason: str) -> None:
         """Restart a node that has shut itself down.
 
-        If the node was removed from the cluster, wipe its disk first.
+        If the node was removed from the cluster, wipe its disk first. If it has met another
+        cluster, leave the restart to the disaster.
         """
+        if "belongs to cluster" in reason:
+            self.stays_down.add(host.slot)
         if "removed" in reason:
             host.wipe()
         self.restart_later(host)
@@ -238,12 +245,9 @@ class Cluster:
             self.restart_later(old)
 
     def _meet(self, host: ClusterHost, hello: PeerHello) -> None:
-        """Let a node meet one of another cluster. If it exits, nothing restarts it."""
-        theirs = None if hello.extras is None else hello.extras.succession
-        if host.node.successor.why_stop(hello.slot, hello.cluster_id, theirs):
-            self.world.count("node stopped for another cluster")
-            self.stays_down.add(host.slot)
-            host.crash(is_power=False)
+        """Let a node meet one of another cluster."""
+        host.begin_turn()
+        host.node.met_other_cluster(hello)
 
     def _up(self, host: ClusterHost, hello: PeerHello) -> None:
         host.begin_turn()
@@ -303,6 +307,22 @@ class Cluster:
             elif target.life == life:
                 target.do(target.receive_snapshot, message, file)
 
+        def trickle(left_ns: int) -> None:
+            if self._uploads.get(path) is not message or not self._is_linked(host, target):
+                return
+            if left_ns <= 0:
+                del self._uploads[path]
+                arrive()
+                return
+            target.do(target.node.receiving, host.node_id)
+            self.world.schedule.after(_CHUNK_NS, "chunk", trickle, left_ns - _CHUNK_NS)
+
+        path = (host.slot, target.slot)
+        if self.snapshot_ns:
+            # Each attempt starts from the first byte, and cancels the one before.
+            self._uploads[path] = message
+            trickle(self.snapshot_ns)
+            return
         delay_ns = network.delay(host.name, target.name) + self.random.randrange(200 * MS)
         self.world.schedule.after(delay_ns, f"snapshot {host.name}>{target.name}", arrive)
 

@@ -31,8 +31,8 @@ from ticketing_server.raft.succession import Succession
 from ticketing_server.raft.timing import Timing, Windows
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.replaced import write_replaced
-from ticketing_server.storage.retired import refuse_if_retired, retire
-from ticketing_server.storage.store import Sizes, Store
+from ticketing_server.storage.stop_files import RETIRED, refuse_if_stopped, write_stop_file
+from ticketing_server.storage.store import BadSnapshot, Sizes, Store
 
 from ticketing_sim.disk import Crashed, SimDirectory
 from ticketing_sim.host import PORT, Host
@@ -125,7 +125,7 @@ class ClusterHost(Host):
         """Open the disk and start the node, returning False on failure."""
         world = self.world
         try:
-            refuse_if_retired(self.directory)
+            refuse_if_stopped(self.directory)
             opened = Store.open(self.directory, self._entropy(), SIZES)
         except Crashed:
             world.count("crash while opening")
@@ -275,16 +275,16 @@ class ClusterHost(Host):
         self.has_work_on_its_way |= raft.role != LEADER
         self.reads_clients = node.serving.reads_clients
 
-    def retire(self) -> None:
+    def write_stop_file(self, name: str) -> None:
         """See `effects.Machine`."""
-        if not self.is_reverted:
+        if name == RETIRED and not self.is_reverted:
             raise Broken(f"{self.name} takes itself for reverted, but has lost nothing")
-        self.world.count("node retired")
-        retire(self.directory)
+        self.world.count(f"node {name}")
+        write_stop_file(self.directory, name)
 
     def end(self, reason: str) -> None:
         """See `effects.Machine`."""
-        self.world.count(f"stopped: {reason.split(':')[0]}")
+        self.world.count("node stopped itself")
         self.crash(is_power=False)
         self.cluster.stopped(self, reason)
 
@@ -321,8 +321,10 @@ class ClusterHost(Host):
         self.begin_turn()
         try:
             file, checksum = make_from(self.directory, index)
-        except ValueError:
-            # Another snapshot was installed in the meantime.
+        except (ValueError, FileNotFoundError):
+            # Another snapshot was installed in the meantime, or the previous file is bad.
+            if (previous := self.node.raft.snapshot) is not None:
+                self._file_of(previous)
             self.node.snapshot_failed(index, now_ns)
             return
         self.node.snapshot_made(index, checksum, file, now_ns)
@@ -413,7 +415,7 @@ class ClusterHost(Host):
         if write.snapshot is not None:
             snapshot, file, base_index = write.snapshot
             held = self.store.snapshot
-            if held is None or snapshot.index > held.index:
+            if held is None or snapshot.index >= held.index:
                 self.store.put_snapshot(snapshot, file)
                 self.store.drop_below(base_index)
         elif write.write_file is not None:
@@ -463,12 +465,19 @@ class ClusterHost(Host):
 
     def send_snapshot(self, message: InstallSnapshot) -> None:
         """See `effects.Machine`."""
-        snapshot = message.snapshot
-        file = self._interpreter.file_of(snapshot) or self.store.read_snapshot(snapshot.index)
+        file = self._file_of(message.snapshot)
         if file is None:
             self.cluster.snapshot_lost(self, message.to)
         else:
             self.cluster.send_snapshot(self, message, file)
+
+    def _file_of(self, snapshot: Snapshot) -> bytes | None:
+        try:
+            return self._interpreter.file_of(snapshot) or self.store.read_snapshot(snapshot.index)
+        except BadSnapshot as error:
+            self.begin_turn()
+            self.node.snapshot_damaged(snapshot.index, str(error))
+            return None
 
     def disconnect(self, node_id: int, reason: str) -> None:
         """See `effects.Machine`."""

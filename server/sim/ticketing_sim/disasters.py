@@ -13,12 +13,14 @@ from ticketing_server.cluster import founding, snapshot_file
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
 from ticketing_server.storage.store import Store
 
+from ticketing_sim.client import Call
 from ticketing_sim.cluster_host import SIZES, ClusterHost
 from ticketing_sim.raft_checks import Durable
 from ticketing_sim.schedule import MS, SECOND, Broken
 from ticketing_sim.trials import PROMPT_NS, RECOVERY_NS, Trials
 
 _LEASE_MS = 6_000
+_KNOWN_LEASE_S = 600.0
 _KEY = b"forgotten"
 _TOKENS_PER_MS_BITS = 20
 
@@ -74,6 +76,13 @@ class Disasters(Trials):
         """A node that lacks the latest grant is recovered, and then the other nodes return."""
         cluster = self.cluster
         survivor, *lost = self.random.sample(cluster.hosts, cluster.size)
+        way = self.random.choice(("unused", "granted", "granted", "extended", "joined"))
+        if way == "extended":
+            known = self._acquire(b"known", RECOVERY_NS, _KNOWN_LEASE_S)
+            holder = self.client
+            self._until(self._is_whole, RECOVERY_NS, "every node has the ticket")
+            holder.suspend()
+            self._connect("before the loss", cluster.hosts)
         self._stop(cluster.hosts)
         for host in lost:
             host.clock.jump(self.random.choice((0, 3_600_000)))
@@ -82,12 +91,25 @@ class Disasters(Trials):
         self._stop(lost)
         old_history = cluster.history
         self._recover(survivor, None, token)
-        if self.random.random() < 0.3:
+        if way == "unused":
             self.world.count("disaster: the successor gives way")
             self._start(lost)
             self._until(lambda: not survivor.is_alive, PROMPT_NS, "the successor gives way")
+            self._expect_stopped([survivor])
             cluster.history = old_history
             self._take_over(lost, RECOVERY_NS)
+            return
+
+        if way == "extended":
+            self.world.count("disaster: the successor only extends")
+            holder.resume()
+            self.client = holder
+            self._extend(known)
+            self._expect_ousted(lost, [survivor], is_paused=True)
+            return
+        if way == "joined":
+            self.world.count("disaster: the successor only grows")
+            self._expect_ousted(lost, [survivor, self._join(lost.pop())], is_paused=True)
             return
 
         grace_ms = self.random.choice((0, _LEASE_MS))
@@ -97,10 +119,7 @@ class Disasters(Trials):
         self._recover(survivor, grace_ms, 0)
         successors = [survivor]
         if len(lost) > 2 and self.random.random() < 0.5:
-            successors.append(joining := lost.pop())
-            joining.wipe()
-            self._start([joining])
-            self._until(lambda: joining.node.raft.is_voter, RECOVERY_NS, "an empty node joins")
+            successors.append(self._join(lost.pop()))
         # A slow disk lets the power fail between the first grant and the note of it.
         survivor.slow_ns = self.random.choice((0, 200 * MS))
         self._connect("after the disaster", successors)
@@ -111,7 +130,27 @@ class Disasters(Trials):
             self._start(successors)
         self._expect_ousted(lost, successors)
 
-    def _expect_ousted(self, lost: list[ClusterHost], successors: list[ClusterHost]) -> None:
+    def _join(self, host: ClusterHost) -> ClusterHost:
+        host.wipe()
+        self._start([host])
+        self._until(lambda: not host.node.readiness.why_not(), RECOVERY_NS, "an empty node joins")
+        return host
+
+    def _extend(self, ticket: HeldTicket) -> None:
+        def ask(call: Call, now_ns: int) -> None:
+            self.client.core.extend(ticket, _KNOWN_LEASE_S, call, now_ns)
+
+        self._call(f"extend {ticket.token}", ask, RECOVERY_NS)
+
+    def _expect_stopped(self, hosts: list[ClusterHost]) -> None:
+        """A supervisor starts the nodes again, perhaps while the other cluster is out of reach."""
+        for host in hosts:
+            if host.start():
+                raise Broken(f"{host.name} has stopped for another cluster, but starts again")
+
+    def _expect_ousted(
+        self, lost: list[ClusterHost], successors: list[ClusterHost], *, is_paused: bool = False
+    ) -> None:
         self._start(lost)
         self._until(
             lambda: not all(h.is_alive for h in successors) or not any(h.is_alive for h in lost),
@@ -119,13 +158,15 @@ class Disasters(Trials):
             "the nodes of the replaced cluster stop",
         )
         if not all(host.is_alive for host in successors):
-            raise Broken("a successor that has granted a ticket gives way to the old cluster")
+            raise Broken("a successor that is in use gives way to the old cluster")
+        self._expect_stopped(lost)
         successors[0].slow_ns = 0
         for host in lost:
             host.wipe()
         self._start(lost)
         self._until(self._is_whole, RECOVERY_NS, "the old machines have joined")
-        self._cycle(PROMPT_NS)
+        if not is_paused:
+            self._cycle(PROMPT_NS)
 
     # Steps
 

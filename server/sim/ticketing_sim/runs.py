@@ -32,7 +32,9 @@ RARE = (
     "disaster: pause shortened", "disaster: the successor gives way",
     "power lost after the successor's first grant", "large message lost",
     "trial: leader narrow outwards", "trial: leader narrow", "trial: leader distant",
-    "trial: all distant", "trial: all narrow",
+    "trial: all distant", "trial: all narrow", "trial: slow snapshot", "trial: damaged snapshot",
+    "trial: deleted snapshot", "event snapshot_damaged", "disaster: the successor only extends",
+    "disaster: the successor only grows", "node stopped-replaced", "node stopped-gave-way",
 )  # fmt: skip
 """Events that must happen at least once in every CI run."""
 

@@ -128,12 +128,7 @@ class Trials:
         self._wait(100 * MS)
         host.revert(copy)
         if self.random.random() < 0.5:
-            # The leader drops the entries that the follower lacks, so it has to send a snapshot.
-            for _ in range(15):
-                self._cycle(PROMPT_NS)
-            leader.begin_turn()
-            leader.node.request_snapshot()
-            self._wait(SECOND)
+            self._compact(leader)
         self.cluster.start(host)
         self._until(lambda: host.node_id != old_id, PROMPT_NS, f"{host.name} gives up its id")
         self._until(self._is_whole, RECOVERY_NS, f"{host.name} is replaced")
@@ -141,6 +136,14 @@ class Trials:
         self._cycle(PROMPT_NS)
 
     # Steps
+
+    def _compact(self, leader: ClusterHost) -> None:
+        """Make the leader drop the entries that a stopped follower lacks."""
+        for _ in range(15):
+            self._cycle(PROMPT_NS)
+        leader.begin_turn()
+        leader.node.request_snapshot()
+        self._wait(SECOND)
 
     def _is_whole(self) -> bool:
         leader = self.cluster.leader()

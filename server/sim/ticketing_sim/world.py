@@ -32,6 +32,7 @@ from ticketing_sim.standalone_host import StandaloneHost
 from ticketing_sim.streams import Switchboard
 from ticketing_sim.table_checks import TableChecks
 from ticketing_sim.table_view import DETACHED
+from ticketing_sim.transfers import Transfers
 from ticketing_sim.trials import Trials
 
 SIZES = (0, 1, 3, 5, 3, 3, 3, 3)
@@ -179,6 +180,7 @@ class World:
             if not self.is_plain and self.cluster.size > 1:
                 self.schedule.events_max += _TRIAL_EVENTS_MAX
                 Links(self, self.cluster).run()
+                Transfers(self, self.cluster).run()
                 self.cluster.compare_at_the_end()
             if not self.is_plain:
                 self.schedule.events_max += _TRIAL_EVENTS_MAX

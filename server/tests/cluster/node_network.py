@@ -216,8 +216,8 @@ class Host:
     def disconnect(self, node_id: int, reason: str) -> None:
         self.network.broken.append((self.network.by_id[node_id], self))
 
-    def retire(self) -> None:
-        self.is_retired = True
+    def write_stop_file(self, name: str) -> None:
+        self.is_retired = name == "retired"
 
     def end(self, reason: str) -> None:
         self.stop = self.stop or reason

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 from ticketing_server.cluster.effects import Interpreter
-from ticketing_server.cluster.values import Compacted, NodeEffects
+from ticketing_server.cluster.values import Compacted, NodeEffects, Stop
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import HeartbeatReply, InstallSnapshot, Snapshot
 from ticketing_server.raft.saves import Save
@@ -44,7 +44,7 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
     interpreter.carry_out(
         NodeEffects(
             save, (ONE, install), (TWO,), 1, b"installed", 8, Compacted(snapshot(5), b"own"), 4,
-            ((6, "old"),), "diverged", met_cluster=b"met", succession=NO_SUCCESSION,
+            ((6, "old"),), Stop("copied", "file"), met_cluster=b"met", succession=NO_SUCCESSION,
         )
     )  # fmt: skip
     assert machine.take() == [
@@ -56,7 +56,8 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
         ("save", save, b"installed"),
         ("store_snapshot", snapshot(5), b"own", 4),
         ("make_snapshot", 8),
-        ("end", "diverged"),
+        ("write_stop_file", "file"),
+        ("end", "copied"),
     ]
     interpreter.synced(1)
     assert machine.take() == [("send", TWO)]

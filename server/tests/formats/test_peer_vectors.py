@@ -80,6 +80,7 @@ def test_the_frames_that_the_connection_handles(monkeypatch: pytest.MonkeyPatch)
     )
     peers, control, bulk = Mock(), Mock(), Mock(paused=False)
     peers.wall_ms.return_value = now_ms
+    control.hello = Hello(0, 0, b"", SENDER, 0, 0, 3, True, b"", b"", (1, 1), extras=CardExtras())
     pair = Pair(peers, control, bulk)
     pair.send_identity(**body_of("identity"))
     pair.measure(echo["to_majority_ns"])
@@ -114,7 +115,7 @@ def test_a_ping_and_a_refusal() -> None:
 def hello_of(opening: Values, card: Values) -> Hello:
     more = None
     if extras := card.get("extras"):
-        more = CardExtras(extras["restart_grace_ms"], values.succession(extras["succession"]))
+        more = CardExtras(**extras | {"succession": values.succession(extras["succession"])})
     return Hello(
         channel=BULK, pair=opening["pair"], nonce=opening["nonce"],
         table_versions=(card["min_table_version"], card["max_table_version"]),

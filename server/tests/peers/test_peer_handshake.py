@@ -224,11 +224,11 @@ def test_a_card_may_name_a_console_or_end_before_it() -> None:
 def test_the_longest_card_fits_a_handshake_frame_and_may_grow() -> None:
     succession = NO_SUCCESSION
     for number in range(1, 2 * REPLACED_MAX):
-        succession = succession.after_grant().followed_by(bytes([number]) * 16, b"c" * 16)
+        succession = succession.in_use().followed_by(bytes([number]) * 16, b"c" * 16)
     assert succession.pending == (bytes([number]) * 16,)
     said = Side(0, 10).hello(CONTROL, 1)._replace(
         cluster_id=b"c" * 16, client_address=bytes(255), console_address=bytes(255),
-        extras=CardExtras(30 * 86_400_000, succession),
+        extras=CardExtras(30 * 86_400_000, succession, True),
     )  # fmt: skip
     assert 1 + 32 + len(said.card()) <= HANDSHAKE_FRAME_BYTES_MAX
     opening = handshake.decode_opening(said.opening())

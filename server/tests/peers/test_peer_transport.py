@@ -45,6 +45,7 @@ class Node:
         self.secret = secret
         self.cluster_id, self.is_empty = b"", True
         self.table_versions = (1, 1)
+        self.parts = 0
         self.extras: CardExtras | None = None
         self.told: list[tuple[str, Any]] = []
         self.messages: list[PeerMessage] = []
@@ -69,6 +70,9 @@ class Node:
 
     def message(self, message: PeerMessage) -> None:
         self.messages.append(message)
+
+    def receiving(self, node_id: int) -> None:
+        self.parts += 1
 
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         self.files.append((message, file))
@@ -347,7 +351,7 @@ def test_a_slot_is_not_taken_from_who_is_there() -> None:
     run(test)
 
 
-def test_a_copied_directory_is_refused_while_the_first_is_there() -> None:
+def test_an_old_release_s_copy_is_refused_while_the_first_is_there() -> None:
     async def test() -> None:
         async with nodes() as (one, two):
             await until(lambda: bool(one.up() and two.up()))

@@ -201,8 +201,9 @@ def test_compaction_takes_what_is_applied_and_synced() -> None:
     made = node.compact(2, 1)
     assert (made.index, made.term, made.configuration) == (2, 2, CLUSTER)
     assert node.log.base_index == 1
+    assert node.compact(2, 1) == made
     with pytest.raises(ValueError, match="older than 2"):
-        node.compact(2, 0)
+        node.compact(1, 0)
 
 
 def test_a_snapshot_brings_its_configuration_back() -> None:

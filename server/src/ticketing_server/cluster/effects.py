@@ -64,8 +64,8 @@ class Machine(Protocol):
     def disconnect(self, node_id: int, reason: str) -> None:
         """Close the connection to a peer, and send it nothing until it has connected again."""
 
-    def retire(self) -> None:
-        """Mark the data directory with `storage.retired.retire`. A call to `end` follows."""
+    def write_stop_file(self, name: str) -> None:
+        """Call `storage.stop_files.write_stop_file`. A call to `end` follows."""
 
     def end(self, reason: str) -> None:
         """Terminate the process, because the node can't safely continue."""
@@ -137,10 +137,10 @@ class Interpreter:
             machine.store_snapshot(*effects.compacted, effects.base_index)
         if effects.make_snapshot is not None:
             machine.make_snapshot(effects.make_snapshot)
-        if effects.retire:
-            machine.retire()
-        if effects.stop:
-            machine.end(effects.stop)
+        if effects.stop is not None:
+            if effects.stop.file:
+                machine.write_stop_file(effects.stop.file)
+            machine.end(effects.stop.reason)
 
     def synced(self, number: int) -> None:
         """Record that all writes up to `number` are on disk.

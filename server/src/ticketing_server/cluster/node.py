@@ -8,10 +8,10 @@ the lock table, and `serving` handles clients.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 
 from ticketing_server.cluster import entries, snapshot_file, status
+from ticketing_server.cluster.backlog import Backlog
 from ticketing_server.cluster.callers import Callers
 from ticketing_server.cluster.leadership import Leadership
 from ticketing_server.cluster.membership import Membership
@@ -20,7 +20,7 @@ from ticketing_server.cluster.readiness import Readiness
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.serving import DISK_FULL, LOG_GONE, Serving
 from ticketing_server.cluster.snapshots import Snapshots
-from ticketing_server.cluster.successor import Successor
+from ticketing_server.cluster.successor import Successor, must_stop
 from ticketing_server.cluster.values import (
     NO_EFFECTS,
     Applied,
@@ -28,16 +28,25 @@ from ticketing_server.cluster.values import (
     NodeEffects,
     NodeSettings,
     SnapshotPolicy,
+    Stop,
 )
 from ticketing_server.cluster.versions import Versions
 from ticketing_server.peers.messages import CardExtras, Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.session import SessionFactory
 from ticketing_server.raft.core import FOUNDING_TERM, Raft
-from ticketing_server.raft.messages import NOOP, Entry, InstallSnapshot, Message, Snapshot
+from ticketing_server.raft.messages import (
+    COPIED_TERM,
+    NOOP,
+    Entry,
+    InstallSnapshot,
+    Message,
+    Reverted,
+    Snapshot,
+)
 from ticketing_server.raft.state import FOLLOWER, LEADER, Restored
 from ticketing_server.raft.timing import Timing, Windows
-from ticketing_server.storage.retired import REVERTED
+from ticketing_server.storage import stop_files
 from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.interface import WORK_MAX, Table
 from ticketing_server.table.python.table import PythonTable
@@ -46,6 +55,10 @@ _TOKENS_PER_MS_BITS = 20
 _UPGRADE_PENDING = "the table version can't rise until every node is upgraded and connected"
 _RISEN = "the table version has risen; older releases can't join or open this data any more"
 _FOUNDED = "all nodes were empty, so they have founded a new cluster, which knows no older tickets"
+_TWO = (
+    "a node of another cluster answers at a peer's address, and neither cluster gives way, so both"
+    " may grant the same keys; stop all nodes of one of them"
+)
 _SNAPSHOT_REJECTED = "the snapshot from this peer was rejected"
 _TOO_OLD = "the table version has risen, and this peer doesn't support it"
 APPLIED_WORK_MAX = WORK_MAX
@@ -99,8 +112,7 @@ class ClusterNode:
         """
         self._no_tick_before_ns = 0
         """When the previous turn found the next TICK entry to be due, or 0 if it didn't."""
-        self._backlog: deque[Entry] = deque()
-        """Committed entries that have not been applied yet."""
+        self._backlog = Backlog(self.raft.log.last_index)
         self._snapshots = Snapshots(
             self.raft, self.replica, policy or SnapshotPolicy(), len(snapshot or b""),
             (settings.slot, settings.slots),
@@ -111,9 +123,12 @@ class ClusterNode:
         """The ids of the peers that sent a snapshot while this node's disk was full."""
         self._disconnect: dict[int, str] = {}
         """The peers to disconnect from at the end of the turn, and the reasons."""
+        self._stop: Stop | None = None
+        """Set if a peer has shown that this node must stop. Nothing more is applied."""
         self._peers_checked_in = 0
         """The log's last term when the peers' versions were checked, or 0 if one has connected."""
         self.members.found_alone(now_ns)
+        self.successor.update(self.replica)
         self.serving.update_leader(now_ns)
 
     # Called by the driver
@@ -121,6 +136,12 @@ class ClusterNode:
     def step(self, message: Message, now_ns: int) -> None:
         """Handle a message from an authenticated peer in the same cluster."""
         self.raft.step(message, now_ns)
+        if self.raft.is_reverted and isinstance(message, Reverted) and message.term == COPIED_TERM:
+            self._stop = Stop(stop_files.REASONS[stop_files.COPIED], stop_files.COPIED)
+
+    def receiving(self, node_id: int) -> None:
+        """Record that part of a peer's entries or snapshot has arrived. This needs no turn."""
+        self.raft.receiving(node_id)
 
     def needs_snapshot(self, message: InstallSnapshot) -> bool:
         """Return whether this node needs the offered snapshot and has disk space for it."""
@@ -172,6 +193,15 @@ class ClusterNode:
         if hello.extras is not None:
             self.successor.learn(hello.extras.succession, self.members.met)
 
+    def met_other_cluster(self, hello: PeerHello) -> None:
+        """Handle a peer that has the cluster secret, but belongs to another cluster."""
+        own = self.hello()
+        if (stop := must_stop(own, hello)) is not None:
+            self._stop = self._stop or stop
+        elif must_stop(hello, own) is None:
+            cluster = hello.cluster_id.hex()
+            self.serving.add_event("two_clusters", slot=hello.slot, cluster=cluster, text=_TWO)
+
     def peer_down(self, node_id: int, now_ns: int) -> None:
         """Record that a peer has disconnected. Messages in flight may be lost."""
         self.members.down(node_id)
@@ -190,6 +220,12 @@ class ClusterNode:
     def snapshot_failed(self, index: int, now_ns: int) -> None:
         """Record that the snapshot subprocess failed. The node will retry later."""
         self._snapshots.failed(index)
+
+    def snapshot_damaged(self, index: int, problem: str) -> None:
+        """Record that a stored snapshot is unusable. The node makes a new one from memory."""
+        if self._snapshots.file_is_bad(index):
+            text = f"{problem}, so a new snapshot is made from memory; check the disk"
+            self.serving.add_event("snapshot_damaged", index=index, text=text)
 
     def request_snapshot(self) -> None:
         """Schedule a snapshot, even if little has changed since the last one."""
@@ -239,7 +275,13 @@ class ClusterNode:
         if raft.role == FOLLOWER:
             return bool(self._leading_term or raft.leader is None or raft.has_output)
         is_steady = self.serving.leader_info.role == c.ROLE_LEADER and not self._tick_waits
-        return not is_steady or raft.has_output or bool(self._backlog) or self._has_to_propose()
+        has_work = raft.has_output or bool(self._backlog.entries)
+        return not is_steady or has_work or self._has_to_propose()
+
+    @property
+    def is_making_snapshot(self) -> bool:
+        """Whether a snapshot has been started, and is not finished yet."""
+        return self._snapshots.is_under_way
 
     @property
     def cluster_id(self) -> bytes:
@@ -267,7 +309,7 @@ class ClusterNode:
         return PeerHello(
             settings.node_id, settings.slot, self.cluster_id, self.is_empty,
             settings.addresses[settings.slot], self.table_versions,
-            CardExtras(settings.restart_grace_ms, self.successor.succession),
+            CardExtras(settings.restart_grace_ms, self.successor.succession, self.raft.is_alone),
         )  # fmt: skip
 
     def cluster_status(self) -> ClusterStatus:
@@ -295,12 +337,13 @@ class ClusterNode:
             if serving.term_version < self.settings.table_version:
                 self._versions.raise_if_possible(serving.term_version, now_ns)
         effects = raft.take(now_ns)
-        self._backlog += effects.committed
+        backlog = self._backlog
+        backlog.add(effects.committed)
         install, self._file_to_install = self._file_to_install, None
         return NodeEffects(
-            effects.save, (*founded, *effects.now), tuple(effects.after_sync), effects.after,
-            install, disconnect=self._take_disconnects(),
-            met_cluster=self.members.take_met_cluster(),
+            effects.save, (*founded, *backlog.sendable(effects.now)),
+            tuple(backlog.sendable(effects.after_sync)), effects.after, install,
+            disconnect=self._take_disconnects(), met_cluster=self.members.take_met_cluster(),
         )  # fmt: skip
 
     def _take_disconnects(self) -> tuple[tuple[int, str], ...]:
@@ -316,8 +359,9 @@ class ClusterNode:
     def apply(self, now_ns: int) -> Applied:
         """Apply committed entries, and return the replies. Call it after each `end_turn`."""
         raft = self.raft
-        if self._backlog:
+        if self._backlog.entries and self._stop is None:
             self._apply_backlog()
+        self.successor.update(self.replica)
         self.readiness.update(self.replica.index)
         effects = self._effects_of_applying()
         stamp = raft.cluster_time(now_ns) if raft.role == LEADER else self.replica.stamp
@@ -329,19 +373,21 @@ class ClusterNode:
         make_snapshot = self._snapshots.advance()
         compacted, stop = self._snapshots.take_compacted(), self._why_stop()
         succession = self.successor.take_changed()
-        if make_snapshot is None and compacted is None and succession is None and not stop:
+        if make_snapshot is None and compacted is None and succession is None and stop is None:
             return NO_EFFECTS
         return NodeEffects(
             make_snapshot=make_snapshot, compacted=compacted, base_index=self.raft.log.base_index,
-            stop=stop, retire=self.raft.is_reverted, succession=succession,
+            stop=stop, succession=succession,
         )  # fmt: skip
 
-    def _why_stop(self) -> str:
+    def _why_stop(self) -> Stop | None:
+        if self._stop is not None:
+            return self._stop
         if self.raft.is_reverted:
-            return REVERTED
+            return Stop(stop_files.REASONS[stop_files.RETIRED], stop_files.RETIRED)
         if self.members.is_removed():
-            return "this node was removed from its cluster; it keeps its files"
-        return self._snapshots.diverged
+            return Stop("this node was removed from its cluster; it keeps its files")
+        return Stop(self._snapshots.diverged) if self._snapshots.diverged else None
 
     def _wake_at(self, now_ns: int, timers_ns: int) -> int | None:
         wake_at = min(timers_ns, self._proposals.wake_ns(self.serving.queue))
@@ -354,7 +400,7 @@ class ClusterNode:
         raft_ns = self.raft.wake_ns()
         if raft_ns is not None and raft_ns < wake_at:
             wake_at = raft_ns
-        has_work = self._has_to_propose() or (self._backlog and self._may_apply())
+        has_work = self._has_to_propose() or (self._backlog.entries and self._may_apply())
         if has_work or self._snapshots.is_copying:
             return now_ns
         return None if wake_at == NEVER else max(now_ns, wake_at)
@@ -389,7 +435,7 @@ class ClusterNode:
     def _tick_at(self, now_ns: int) -> int:
         # Every entry advances the lock table's clock, so queued requests make a TICK unnecessary.
         # On a slow disk, TICK entries would otherwise take every free place in the log.
-        if not self._leading_term or self._backlog or self.serving.queue.size:
+        if not self._leading_term or self._backlog.entries or self.serving.queue.size:
             return NEVER
         return self._proposals.tick_at(self.table.wake_at(), now_ns)
 
@@ -401,10 +447,9 @@ class ClusterNode:
         """
         backlog = self._backlog
         work = 0
-        while backlog and work < APPLIED_WORK_MAX and self._may_apply():
-            self._apply(backlog.popleft())
+        while backlog.entries and work < APPLIED_WORK_MAX and self._may_apply():
+            self._apply(backlog.take())
             work += self.table.work
-        self.successor.look_at(self.table)
 
     def _may_apply(self) -> bool:
         # The leader replies to clients as it applies entries, so it must first confirm that it is
@@ -436,5 +481,5 @@ class ClusterNode:
         self.replica = replica
         self.serving.install(replica)
         self.successor.count_from(self.table)
-        self._backlog.clear()
+        self._backlog = Backlog(replica.index)
         self._snapshots.installed(replica, file_bytes)

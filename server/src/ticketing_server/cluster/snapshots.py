@@ -53,6 +53,8 @@ class Snapshots:
         """Whether the snapshot subprocess is running."""
         self._compacted: Compacted | None = None
         self._is_short_of_room = False
+        self._is_file_bad = False
+        """Whether the latest snapshot's file is unusable, and nothing has replaced it yet."""
         if raft.snapshot is None:
             self._begin_count()
 
@@ -72,6 +74,16 @@ class Snapshots:
         self._is_short_of_room = is_full
         self.is_requested |= is_full
 
+    def file_is_bad(self, index: int) -> bool:
+        """Replace the file of the snapshot at `index` from memory. Return False if that is done or
+        under way."""
+        snapshot = self._raft.snapshot
+        if self._is_file_bad or snapshot is None or snapshot.index != index:
+            return False
+        self._is_file_bad = True
+        self._begin_copy()
+        return True
+
     def count(self, entry: Entry) -> None:
         """Count an applied entry towards the snapshot threshold."""
         self._entries += 1
@@ -87,7 +99,13 @@ class Snapshots:
         self._replica = replica
         self._file_bytes = file_bytes
         self._mark = self._copy = None
+        self._is_file_bad = False
         self._begin_count()
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether a snapshot has been started, and is not finished yet."""
+        return self._mark is not None
 
     @property
     def is_copying(self) -> bool:
@@ -102,8 +120,7 @@ class Snapshots:
         """
         if self._is_making and self._copy is None and self._bytes >= self._policy.bytes_max:
             # The subprocess can't keep up with the log. Its result will be discarded.
-            self._set_mark()
-            self._copy = _Copy(self._raft, self._replica)
+            self._begin_copy()
         if self._mark is None and not self._begin():
             return None
         assert self._mark is not None
@@ -137,6 +154,11 @@ class Snapshots:
             self._copy = _Copy(raft, replica)
         return True
 
+    def _begin_copy(self) -> None:
+        """Start a snapshot from memory, however large the table is, in place of any other."""
+        self._set_mark()
+        self._copy = _Copy(self._raft, self._replica)
+
     def _set_mark(self) -> None:
         self._mark = (self._replica.index, self._replica.checksum)
         self._entries = self._bytes = self._log_bytes = 0
@@ -146,7 +168,7 @@ class Snapshots:
         """Handle the snapshot subprocess's result, compacting the log if the checksum matches."""
         mark = self._mark
         self._is_making = False
-        if mark is None or mark[0] != index:
+        if mark is None or mark[0] != index or self._copy is not None:
             # A newer snapshot was installed or begun in the meantime.
             return
         self._mark = None
@@ -159,7 +181,7 @@ class Snapshots:
         self._compact(index, file)
 
     def _compact(self, index: int, file: bytes) -> None:
-        self._file_bytes = len(file)
+        self._file_bytes, self._is_file_bad = len(file), False
         self._compacted = Compacted(self._raft.compact(index, self._trailing(index)), file)
 
     def _trailing(self, index: int) -> int:
@@ -185,7 +207,7 @@ class Snapshots:
         The node retries when the next snapshot is due.
         """
         self._is_making = False
-        if self._mark is not None and self._mark[0] == index:
+        if self._mark is not None and self._mark[0] == index and self._copy is None:
             self._mark = None
 
     def take_compacted(self) -> Compacted | None:

@@ -1,10 +1,19 @@
-"""Decides which of two clusters stops when their nodes meet, as they do after a recovery."""
+"""Decides which of two clusters stops when their nodes meet, as they do after a recovery.
+
+A successor is *in use* once clients or other nodes rely on it: it has granted or extended a ticket,
+or it has a second voter. Until then it gives way to the cluster that it replaced, and afterwards
+that cluster stops. See spec/FORMATS.md.
+"""
 
 from __future__ import annotations
 
 from ticketing_server.cluster import snapshot_file
+from ticketing_server.cluster.replica import Replica
+from ticketing_server.cluster.values import Stop
+from ticketing_server.peers.messages import PeerHello
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.succession import NO_SUCCESSION, Succession
+from ticketing_server.storage import stop_files
 from ticketing_server.storage.replaced import NAME, read_replaced
 from ticketing_server.storage.store import Opened
 from ticketing_server.table.interface import Table
@@ -30,21 +39,27 @@ def stored_succession(opened: Opened) -> Succession:
         return succession
     # The first grant reaches the log before it reaches the file, so a crash may have come between.
     _, replica = snapshot_file.read(opened.snapshot_file)
-    grants = replica.table.counts().grants
+    before = _confirmations(replica.table)
     for entry in opened.restored.entries:
         replica.apply(entry)
-    return succession.after_grant() if replica.table.counts().grants > grants else succession
+    return succession.in_use() if _confirmations(replica.table) > before else succession
+
+
+def _confirmations(table: Table) -> int:
+    """Count the replies that began a lease or prolonged one. A resent acquire does that too."""
+    results = table.counts().results
+    return sum(count for (_, reply), count in results.items() if reply in ("granted", "extended"))
 
 
 class Successor:
-    """Tracks which clusters a node's cluster has replaced, and whether it has granted since."""
+    """Tracks which clusters a node's cluster has replaced, and whether it is in use."""
 
     def __init__(self, raft: Raft, succession: Succession, table: Table) -> None:
         """`table` is the node's lock table before any log entry is applied."""
         self.succession = succession
         self._stored = NO_SUCCESSION
         self._raft = raft
-        self._grants = 0
+        self._confirmations = 0
         self.count_from(table)
 
     def take_changed(self) -> Succession | None:
@@ -55,13 +70,20 @@ class Successor:
         return self._stored
 
     def count_from(self, table: Table) -> None:
-        """Start with a table from a snapshot, whose count of grants is arbitrary."""
-        self._grants = table.counts().grants
+        """Start with a table from a snapshot, whose counts are arbitrary."""
+        self._confirmations = _confirmations(table)
 
-    def look_at(self, table: Table) -> None:
-        """Check whether the entries applied so far have granted a ticket."""
-        if self.succession.pending and table.counts().grants > self._grants:
-            self.succession = self.succession.after_grant()
+    def update(self, replica: Replica) -> None:
+        """Check whether the entries applied so far have put the cluster in use.
+
+        A second voter counts only once it is committed. Until then the node isn't alone either, so
+        it neither gives way nor stops others, and it can't grant anything.
+        """
+        if not self.succession.pending:
+            return
+        has_grown = len(self._raft.history.at(replica.index).voters) > 1
+        if has_grown or _confirmations(replica.table) > self._confirmations:
+            self.succession = self.succession.in_use()
 
     def learn(self, theirs: Succession, cluster_id: bytes) -> None:
         """Take over a peer's record if it is about the cluster `cluster_id` and says more."""
@@ -70,27 +92,28 @@ class Successor:
         if theirs.cluster_id == cluster_id and is_news:
             self.succession = theirs
 
-    def why_stop(self, slot: int, cluster_id: bytes, theirs: Succession | None) -> str:
-        """Return why this node must stop after it has met a node of another cluster, or "".
 
-        `theirs` is that node's record, or None if its release knows nothing of successors. Such a
-        node never stops for one.
-        """
-        configuration = self._raft.configuration
-        other = f"slot {slot} belongs to cluster {cluster_id.hex()}"
-        if theirs is not None and configuration.cluster_id in theirs.ousted:
-            return (
-                f"this node's cluster was replaced with `ticketing-admin recover`: {other}, which"
-                " has granted tickets since. To let this node join that cluster, move its data"
-                " directory away and start it again; never start it with these files"
-            )
-        if theirs is not None and cluster_id in self.succession.ousted:
-            return ""
-        if len(configuration.voters) == 1 and configuration.slots > 1:
-            return (
-                f"{other}, but this node is the only member of another cluster, so both would grant"
-                " the same locks. If that cluster has a leader, move only this node's data"
-                " directory away, so that it joins. Otherwise, stop the other nodes, move their"
-                " directories away, keep this one, and start this node first"
-            )
-        return ""
+def must_stop(own: PeerHello, other: PeerHello) -> Stop | None:
+    """Return how a node stops after it has met a node of another cluster, or None if it goes on."""
+    ours, theirs = own.extras, other.extras
+    if ours is None:
+        return None
+    where = f"slot {other.slot} belongs to cluster {other.cluster_id.hex()}"
+    # A release without the extras knows nothing of successors, and never stops for one.
+    if theirs is not None:
+        if own.cluster_id in theirs.succession.ousted:
+            return Stop(f"{where}: {stop_files.REASONS[stop_files.REPLACED]}", stop_files.REPLACED)
+        if other.cluster_id in ours.succession.ousted:
+            return None
+        if ours.is_alone and other.cluster_id in ours.succession.pending:
+            return Stop(f"{where}: {stop_files.REASONS[stop_files.GAVE_WAY]}", stop_files.GAVE_WAY)
+        if theirs.is_alone and own.cluster_id in theirs.succession.pending:
+            return None
+    if not ours.is_alone:
+        return None
+    return Stop(
+        f"{where}, but this node is the only member of another cluster, so both would grant the"
+        " same locks. If that cluster has a leader, move only this node's data directory away, so"
+        " that it joins. Otherwise, stop the other nodes, move their directories away, keep this"
+        " one, and start this node first"
+    )

@@ -85,6 +85,14 @@ class Compacted(NamedTuple):
     file: bytes
 
 
+class Stop(NamedTuple):
+    """A node's decision that its process must exit."""
+
+    reason: str
+    file: str = ""
+    """The name from `storage.stop_files` that keeps the node from starting again, if any."""
+
+
 class NodeEffects(NamedTuple):
     """The I/O operations that a node requests in `end_turn` or `apply`.
 
@@ -109,10 +117,7 @@ class NodeEffects(NamedTuple):
     base_index: int = 0
     disconnect: tuple[tuple[int, str], ...] = ()
     """The ids of the peers whose connections must be closed, each with the reason."""
-    stop: str = ""
-    """Why the process must exit. Empty if it can continue."""
-    retire: bool = False
-    """Whether the data directory must be marked first, so that the node can't start again."""
+    stop: Stop | None = None
     met_cluster: bytes = b""
     """The id of a peer's cluster, to be stored so that this node never founds one of its own."""
     succession: Succession | None = None

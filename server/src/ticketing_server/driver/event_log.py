@@ -25,6 +25,8 @@ _LEVELS = {
     "access_changed": "info",
     "table_version": "info",
     "upgrade_pending": "info",
+    "two_clusters": "error",
+    "snapshot_damaged": "error",
 }
 """The log level for each event.
 

@@ -41,6 +41,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import LEADER
 from ticketing_server.raft.succession import Succession
 from ticketing_server.settings.table import Settings
+from ticketing_server.storage.store import BadSnapshot
 from ticketing_server.storage.wal import REJOIN
 from ticketing_server.table.reports import Histogram
 
@@ -49,6 +50,8 @@ TRANSFER_S = 1.5
 SNAPSHOT_S = 120.0
 READ_AT_ONCE_BYTES = 256 * 1024
 """Snapshots up to this size are read on the event loop, which takes a few milliseconds."""
+_READING_S = 0.5
+"""How often a node that reads a large snapshot tells the leader that it is making progress."""
 MEASURE_S = 5.0
 CLOSE_S = 5.0
 """How long a node waits for pending disk writes during shutdown, in seconds."""
@@ -245,10 +248,10 @@ class ClusterDriver:
         if self._writer is not None:
             self._writer.save(save, install)
 
-    def retire(self) -> None:
+    def write_stop_file(self, name: str) -> None:
         """See `effects.Machine`."""
         if self._writer is not None:
-            self._writer.retire()
+            self._writer.write_stop_file(name)
 
     def end(self, reason: str) -> None:
         """See `effects.Machine`."""
@@ -320,6 +323,10 @@ class ClusterDriver:
         if not isinstance(message, AppendReply) or self.node.needs_turn:
             self._begin_turn()
 
+    def receiving(self, node_id: int) -> None:
+        """See `PeerHost.receiving`."""
+        self.node.receiving(node_id)
+
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         """See `PeerHost.snapshot`."""
         if len(file) > READ_AT_ONCE_BYTES and self.node.needs_snapshot(message):
@@ -331,16 +338,19 @@ class ClusterDriver:
     async def _read_and_take(self, message: InstallSnapshot, file: bytes) -> None:
         """Read a large snapshot on another thread, so that this node can still send heartbeats."""
         read = None
+        reading = self._loop.run_in_executor(None, snapshot_file.read, file, type(self.node.table))
+        while not reading.done():
+            self.node.receiving(message.sender)
+            await asyncio.wait([reading], timeout=_READING_S)
         with suppress(ValueError):
-            read = await asyncio.to_thread(snapshot_file.read, file, type(self.node.table))
+            read = reading.result()
         self._begin_turn()
         self.node.step_snapshot(message, file, clock_ns(), read)
 
     def met_other_cluster(self, hello: Hello) -> None:
         """See `PeerHost.met_other_cluster`. Two clusters could grant the same locks."""
-        theirs = None if hello.extras is None else hello.extras.succession
-        if reason := self.node.successor.why_stop(hello.slot, hello.cluster_id, theirs):
-            self._fail(EXIT_DATA_DIR, reason)
+        self._begin_turn()
+        self.node.met_other_cluster(hello.peer_hello())
 
     def peer_event(self, name: str, fields: dict[str, object], text: str) -> None:
         """See `PeerHost.peer_event`."""
@@ -389,9 +399,13 @@ class ClusterDriver:
             is_expected = isinstance(error, (SnapshotFailed, OSError))
             reason = str(error) if is_expected else repr(error)
             self._log("warning", "snapshot_failed", {"index": index}, reason)
+            if (previous := self.node.raft.snapshot) is not None:
+                # The subprocess builds on this file. If it is bad, the node replaces it.
+                await self._file_of(previous)
             self._begin_turn()
             self.node.snapshot_failed(index, clock_ns())
-            self._snapshot_waiters.settle(RuntimeError(f"no snapshot was made: {reason}"))
+            if not self.node.is_making_snapshot:
+                self._snapshot_waiters.settle(RuntimeError(f"no snapshot was made: {reason}"))
             return
         self._begin_turn()
         self.node.snapshot_made(index, checksum, file, clock_ns())
@@ -425,11 +439,15 @@ class ClusterDriver:
         self._run(self._read_and_send(message))
 
     async def _file_of(self, snapshot: Snapshot) -> bytes | None:
-        """Return a snapshot file's contents, or None if it was just replaced or can't be read."""
+        """Return a snapshot file's contents, or None if it was just replaced or is unusable."""
         if (file := self._interpreter.file_of(snapshot)) is not None:
             return file
         try:
             return await asyncio.to_thread(self._store.read_snapshot, snapshot.index)
+        except BadSnapshot as error:
+            self._begin_turn()
+            self.node.snapshot_damaged(snapshot.index, str(error))
+            return None
         except OSError as error:
             text = f"the snapshot in {self._path} can't be read: {explain(error)}"
             self._log("error", "snapshot_failed", {"index": snapshot.index}, text)

@@ -20,7 +20,7 @@ from ticketing_server.settings import hints
 from ticketing_server.settings.table import Settings
 from ticketing_server.storage.directory import KEEP_NEWER, Directory, UnusableDirectory
 from ticketing_server.storage.identity import Identity
-from ticketing_server.storage.retired import refuse_if_retired
+from ticketing_server.storage.stop_files import refuse_if_stopped
 from ticketing_server.storage.store import Store
 from ticketing_server.storage.wal import REJOIN
 
@@ -40,7 +40,7 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
 
     Raise `UnusableDirectory` if the directory doesn't match the settings.
     """
-    refuse_if_retired(directory)
+    refuse_if_stopped(directory)
     opened = Store.open(directory, secret_numbers())
     identity = opened.identity
     cluster = settings.cluster

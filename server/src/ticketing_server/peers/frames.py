@@ -57,6 +57,7 @@ _APPEND_REPLY = formats.APPEND_REPLY_HEAD
 _HEARTBEAT = formats.HEARTBEAT_HEAD
 _HEARTBEAT_REPLY = formats.HEARTBEAT_REPLY_HEAD
 _RECEIVED = formats.PROGRESS_HEAD
+_RECEIVING = struct.Struct(_RECEIVED.format + "?")
 _VOTE_REQUEST = formats.VOTE_REQUEST_HEAD
 _VOTE_REPLY = formats.VOTE_REPLY_HEAD
 _TIMEOUT_NOW = formats.TIMEOUT_NOW_HEAD
@@ -102,6 +103,11 @@ class FrameReader:
         """Start with the handshake's frame size limit. `bytes_max` can be increased later."""
         self.bytes_max = bytes_max
         self._rest = bytearray()
+
+    @property
+    def is_inside_frame(self) -> bool:
+        """Whether only the beginning of the last frame has arrived."""
+        return bool(self._rest)
 
     def feed(self, data: bytes) -> Iterator[Frame]:
         """Add `data` to the buffer, and yield each complete frame.
@@ -183,8 +189,10 @@ def _heartbeat(m: Heartbeat) -> bytes:
 
 
 def _heartbeat_reply(m: HeartbeatReply) -> bytes:
-    more = b"" if m.received is None else _RECEIVED.pack(m.received, m.has_given_way)
-    return frame(HEARTBEAT_REPLY, _HEARTBEAT_REPLY.pack(m.term, m.round), more)
+    progress = b""
+    if m.received is not None:
+        progress = _RECEIVED.pack(m.received, m.has_given_way) + b"\1" * m.is_receiving
+    return frame(HEARTBEAT_REPLY, _HEARTBEAT_REPLY.pack(m.term, m.round), progress)
 
 
 def _vote_request(m: VoteRequest) -> bytes:
@@ -266,8 +274,9 @@ def _decode_heartbeat(body: bytes, sender: int, to: int) -> Heartbeat:
 
 
 def _decode_heartbeat_reply(body: bytes, sender: int, to: int) -> HeartbeatReply:
-    head, more = body[: _HEARTBEAT_REPLY.size], body[_HEARTBEAT_REPLY.size :]
-    fields = _HEARTBEAT_REPLY.unpack(head) + (_RECEIVED.unpack(more) if more else ())
+    fields, progress = _HEARTBEAT_REPLY.unpack_from(body), body[_HEARTBEAT_REPLY.size :]
+    if progress:
+        fields += (_RECEIVING if len(progress) > _RECEIVED.size else _RECEIVED).unpack(progress)
     return HeartbeatReply(sender, to, *fields)
 
 

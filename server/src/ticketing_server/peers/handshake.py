@@ -14,7 +14,7 @@ from hmac import compare_digest, digest
 from typing import NamedTuple
 
 from ticketing_server.peers.frames import HELLO, PROOF, REFUSED, Frame, frame
-from ticketing_server.peers.messages import CardExtras, versions_fit
+from ticketing_server.peers.messages import CardExtras, PeerHello, versions_fit
 from ticketing_server.protocol import formats_gen as formats
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES
 from ticketing_server.raft.succession import Succession
@@ -83,7 +83,16 @@ class Hello(NamedTuple):
         card = head + self.cluster_id + self.client_address + bytes([len(console)]) + console
         if self.extras is None:
             return card
-        return card + _GRACE.pack(self.extras.restart_grace_ms) + self.extras.succession.encode()
+        grace_ms, succession, is_alone = self.extras
+        card += _GRACE.pack(grace_ms) + succession.encode()
+        return card if is_alone is None else card + bytes([is_alone])
+
+    def peer_hello(self) -> PeerHello:
+        """Return the part that the receiving node needs."""
+        return PeerHello(
+            self.node_id, self.slot, self.cluster_id, self.is_empty, self.client_address,
+            self.table_versions, self.extras,
+        )  # fmt: skip
 
 
 class Opening(NamedTuple):
@@ -156,7 +165,8 @@ def _decode_extras(data: bytes) -> CardExtras | None:
         succession = Succession.decode(data[_GRACE.size :])
     except ValueError:
         return None
-    return CardExtras(_GRACE.unpack_from(data)[0], succession)
+    rest = data[_GRACE.size + len(succession.encode()) :]
+    return CardExtras(_GRACE.unpack_from(data)[0], succession, bool(rest[0]) if rest else None)
 
 
 def mismatch(own: Hello, peer: Hello) -> tuple[str, str] | None:

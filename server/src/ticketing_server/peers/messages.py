@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import NamedTuple
 
-from ticketing_server.raft.messages import Entry
+from ticketing_server.raft.messages import Entry, HeartbeatReply
 from ticketing_server.raft.succession import NO_SUCCESSION, Succession
 
 
@@ -14,6 +15,8 @@ class CardExtras(NamedTuple):
     restart_grace_ms: int = 0
     """The pause with which the node wants a new cluster to begin."""
     succession: Succession = NO_SUCCESSION
+    is_alone: bool | None = None
+    """Whether the node is the only voter of its cluster, or None if its release doesn't say."""
 
 
 class PeerHello(NamedTuple):
@@ -41,6 +44,14 @@ class Found(NamedTuple):
     sender: int
     to: int
     entry: Entry
+
+
+def readable_reply(reply: HeartbeatReply, extras: CardExtras | None) -> HeartbeatReply:
+    """Return a heartbeat reply without the fields that the receiver's release can't read."""
+    if extras is None or (reply.is_receiving and extras.is_alone is None):
+        # A reply that says nothing about progress keeps such a leader from giving way.
+        return replace(reply, received=None)
+    return reply
 
 
 def versions_fit(one: tuple[int, int], other: tuple[int, int]) -> bool:

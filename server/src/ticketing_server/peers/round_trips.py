@@ -19,6 +19,8 @@ class RoundTrip:
     def __init__(self) -> None:
         """Start with nothing measured."""
         self._samples_ns: deque[int] = deque(maxlen=SAMPLES)
+        self.asked_ns = 0
+        """When the echo was sent that the peer has answered last."""
         self.peer_to_majority_ns = 0
         """The round trip between the peer and its nearest majority, or 0 if it is unknown."""
 
@@ -39,6 +41,7 @@ class RoundTrip:
         if kind == ECHO:
             self.peer_to_majority_ns = to_majority_ns
             return frame(ECHO_REPLY, body)
+        self.asked_ns = sent_ns
         self._samples_ns.append(max(0, now_ns - sent_ns))
         return b""
 

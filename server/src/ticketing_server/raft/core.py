@@ -169,6 +169,11 @@ class Raft(NodeState):
         if not isinstance(self._state, Candidate):
             self._state.unreachable(node)
 
+    def receiving(self, node: int) -> None:
+        """Record that part of a peer's `Append` or snapshot has arrived, and more is to come."""
+        if node == self.leader and isinstance(self._state, Follower):
+            self._state.is_receiving = True
+
     def reconnected(self, node: int) -> None:
         """Record that a peer has connected. Messages sent while it was away were lost."""
         self.unreachable(node)

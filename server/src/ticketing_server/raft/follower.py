@@ -26,6 +26,8 @@ class Follower:
         """
         self._node = node
         self._received = 0
+        self.is_receiving = False
+        """Whether part of a long message has arrived since the last heartbeat reply."""
 
     def step(self, message: Message) -> str | None:
         """Handle a message from the current term. Return the new role, if any."""
@@ -69,9 +71,10 @@ class Follower:
             HeartbeatReply(
                 node.node_id, message.sender, node.term, message.round,
                 None if node.is_full else self._received,
-                bool(node.setbacks.stay_out_ns(node.now_ns)),
+                bool(node.setbacks.stay_out_ns(node.now_ns)), self.is_receiving,
             )
         )  # fmt: skip
+        self.is_receiving = False
 
     def _on_append(self, message: Append) -> None:
         self._hear(message.sender)

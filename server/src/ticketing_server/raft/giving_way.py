@@ -26,7 +26,7 @@ class Delivery:
         """For how long the peer's replies have shown that nothing arrives."""
 
     def reported(self, received: int | None, now_ns: int) -> None:
-        """Record the last index that the peer has received, or None if it doesn't say."""
+        """Record the last index that the peer has received, or None if that shows nothing."""
         if received is None or received >= self.sent:
             self._missing_from_ns = None
         elif self._missing_from_ns is None or received > self._received:

@@ -199,6 +199,9 @@ class Leader:
         node = self._node
         peer = self._heard_from(message)
         received = None if message.received is None else max(message.received, peer.match)
+        if message.is_receiving:
+            # However slow the link is, another leader or another attempt would only start again.
+            received, peer.snapshot_ns = None, node.now_ns
         peer.delivery.reported(received, node.now_ns)
         peer.has_given_way = message.has_given_way
         if node.now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns:

@@ -26,6 +26,8 @@ FOUND = formats.ENTRY_FOUND
 REMOVE = formats.ENTRY_REMOVE
 ADD = formats.ENTRY_ADD
 
+COPIED_TERM = formats.COPIED_TERM
+
 ENTRY_OVERHEAD_BYTES = 32
 """The per-entry overhead in bytes, which counts towards flow control and size limits."""
 
@@ -131,6 +133,8 @@ class HeartbeatReply:
     """
     has_given_way: bool = False
     """Whether the sender has recently stepped down because it couldn't serve."""
+    is_receiving: bool = False
+    """Whether part of an `Append` or a snapshot has arrived since the sender's last reply."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +195,10 @@ class TimeoutNow:
 
 @dataclass(frozen=True, slots=True)
 class Reverted:
-    """Sent by the leader, instead of heartbeats, to a peer that has lost acknowledged entries."""
+    """Sent by the leader, instead of heartbeats, to a peer that has lost acknowledged entries.
+
+    With `COPIED_TERM`, any node sends it to a peer that has run in two processes.
+    """
 
     sender: int
     to: int

@@ -56,7 +56,7 @@ class Progress:
         self.snapshot: Snapshot | None = None
         """The last snapshot that was sent to the peer."""
         self.snapshot_ns = 0
-        """When `snapshot` was sent."""
+        """When `snapshot` was sent, or when the peer last said that bytes were arriving."""
         self.delivery = Delivery()
         self.has_given_way = False
         """Whether the peer has recently stepped down because it couldn't serve."""

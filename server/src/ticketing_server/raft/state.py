@@ -227,7 +227,7 @@ class NodeState:
         """Compact the log up to `index` into a snapshot, keeping the last `trailing` entries.
 
         Return the metadata to store with the snapshot. Raise `ValueError` if entry `index` hasn't
-        been applied, isn't on disk, or is already covered by the current snapshot.
+        been applied, isn't on disk, or is older than the current snapshot.
         """
         term = self.log.term(index)
         last = min(self.applied, self.stable_index)
@@ -236,7 +236,7 @@ class NodeState:
                 f"no snapshot of entry {index}: {self.log.base_index} to {last} are applied and "
                 "on disk"
             )
-        if self.snapshot is not None and index <= self.snapshot.index:
+        if self.snapshot is not None and index < self.snapshot.index:
             raise ValueError(f"snapshot of entry {index} is older than {self.snapshot.index}")
         configuration = self.history.at(index)
         self.snapshot = Snapshot(index, term, self.log.stamp(index), configuration)

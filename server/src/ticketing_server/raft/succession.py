@@ -18,12 +18,12 @@ class Succession(NamedTuple):
     cluster_id: bytes = bytes(CLUSTER_ID_BYTES)
     """The successor. The record says nothing about a node of any other cluster."""
     ousted: tuple[bytes, ...] = ()
-    """The predecessors whose nodes must stop, because a successor has granted a ticket."""
+    """The predecessors whose nodes must stop, because a successor is in use."""
     pending: tuple[bytes, ...] = ()
-    """The predecessors that may still return, because nothing has been granted since."""
+    """The predecessors that may still return, because no successor has been in use since."""
 
-    def after_grant(self) -> Succession:
-        """Return the record as it is once the successor has granted a ticket."""
+    def in_use(self) -> Succession:
+        """Return the record as it is once the successor is in use."""
         return Succession(self.cluster_id, self.ousted + self.pending)
 
     def followed_by(self, replaced: bytes, successor: bytes) -> Succession:

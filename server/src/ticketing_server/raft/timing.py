@@ -64,7 +64,7 @@ class Timing:
     elected.
     """
     snapshot_again_ns: int = 60_000 * MS
-    """How long a leader waits for a live peer to acknowledge a snapshot before retrying."""
+    """How long a live peer may receive nothing of a snapshot before the leader sends it again."""
     replace_ns: int = 10_000 * MS
     """How long a member must be unresponsive before a learner replaces it."""
     delivery_ns: int = 1_200 * MS

@@ -87,6 +87,10 @@ class Mark(NamedTuple):
         """The snapshot's file name."""
         return f"{SNAPSHOT_PREFIX}{self.snapshot.index:020d}-{self.file_crc:08x}"
 
+    def matches(self, file: bytes) -> bool:
+        """Return whether these are the bytes that were written."""
+        return len(file) == self.file_bytes and crc32(file) == self.file_crc
+
 
 Record = Entry | HardState | tuple[int, Mark]
 """A decoded record.

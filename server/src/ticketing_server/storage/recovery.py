@@ -6,7 +6,6 @@ Each function raises `UnusableDirectory` if something is missing or damaged.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from zlib import crc32
 
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import Directory, UnusableDirectory
@@ -40,7 +39,7 @@ def marked_snapshot(directory: Directory, mark: Mark) -> bytes:
             f"{directory.label}/{mark.name}, the node's snapshot, is missing. {REJOIN}"
         )
     data = directory.read(mark.name)
-    if len(data) != mark.file_bytes or crc32(data) != mark.file_crc:
+    if not mark.matches(data):
         raise UnusableDirectory(
             f"{directory.label}/{mark.name}, the node's snapshot, is damaged. {REJOIN}"
         )

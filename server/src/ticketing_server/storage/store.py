@@ -71,6 +71,10 @@ class Sizes(NamedTuple):
 DEFAULT_SIZES = Sizes()
 
 
+class BadSnapshot(Exception):
+    """Raised if the current snapshot's file no longer has the bytes that were written."""
+
+
 class Opened(NamedTuple):
     """The result of `Store.open`."""
 
@@ -196,10 +200,11 @@ class Store:
     def mark_snapshot(self, mark: Mark) -> None:
         """Make a staged snapshot the current one, and delete the previous snapshot.
 
-        If a newer snapshot was installed in the meantime, the staged one is deleted instead.
+        If a newer snapshot was installed in the meantime, the staged one is deleted instead. One
+        with the same index takes the place of a damaged file.
         """
         held = self._mark
-        if held is not None and held.snapshot.index >= mark.snapshot.index:
+        if held is not None and (held.snapshot.index > mark.snapshot.index or held == mark):
             if mark.name != held.name:
                 self.directory.unlink(mark.name)
             return
@@ -216,15 +221,26 @@ class Store:
     def read_snapshot(self, index: int) -> bytes | None:
         """Return the contents of the snapshot file that covers the log up to entry `index`.
 
-        Return None if that snapshot has been superseded.
+        Return None if that snapshot has been superseded. Raise `BadSnapshot` if the file is missing
+        or damaged.
         """
         mark = self._mark
         if mark is None or mark.snapshot.index != index:
             return None
         try:
-            return self.directory.read(mark.name)
+            file = self.directory.read(mark.name)
+            if mark.matches(file):
+                return file
+            problem = "is damaged"
         except FileNotFoundError:
+            problem = "is missing"
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            problem = f"can't be read ({error.strerror})"
+        if self._mark is not mark:
             return None
+        raise BadSnapshot(f"{self.directory.label}/{mark.name} {problem}")
 
     def drop_below(self, index: int) -> None:
         """Delete segments that are no longer needed.
@@ -376,7 +392,8 @@ class Store:
     def _replace_mark(self, mark: Mark) -> None:
         old, self._mark = self._mark, mark
         if old is not None and old.name != mark.name:
-            self.directory.unlink(old.name)
+            with suppress(FileNotFoundError):
+                self.directory.unlink(old.name)
 
     # Segments
 

@@ -214,6 +214,7 @@ def _frames(formats: Formats) -> Iterator[Example]:
         "refused": _message("refused", data=b"the nodes have different cluster secrets"),
         "ping": _message("ping"),
         "reverted": _message("ping", reverted={"term": 4}),
+        "reverted-copied": _message("ping", reverted={"term": 0}),
         "identity": _message("identity", is_empty=True, cluster_id=CLUSTER),
         "clock": _message("clock", unix_ms=1_800_000_000_123),
         "echo": _message("echo", sent_ns=7 * SECOND, to_majority_ns=250_000),
@@ -227,6 +228,9 @@ def _frames(formats: Formats) -> Iterator[Example]:
         "heartbeat": _message("heartbeat", term=4, commit=8, round=77),
         "heartbeat_reply": _message("heartbeat_reply", term=4, round=77),
         "heartbeat_reply-newer": _message("heartbeat_reply", term=4, round=77, progress=progress),
+        "heartbeat_reply-newest": _message(
+            "heartbeat_reply", term=4, round=77, progress=progress | {"is_receiving": True}
+        ),
         "vote_request": _message(
             "vote_request", term=5, pre=True, last_index=9, last_term=4, transfer=False
         ),
@@ -243,6 +247,8 @@ def _frames(formats: Formats) -> Iterator[Example]:
     yield "cab426a", "handshake", _handshake(formats, 1, {})
     yield "e7edcf54", "handshake", _handshake(formats, 2, console)
     yield "newer", "handshake", _handshake(formats, 2, console | extras)
+    newest = {"extras": extras["extras"] | {"is_alone": True}}
+    yield "newest", "handshake", _handshake(formats, 2, console | newest)
 
 
 def _handshake(formats: Formats, table_version: int, end_of_card: Values) -> Values:

@@ -29,13 +29,17 @@ from ticketing_server.settings import hints
 from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import NAME as IDENTITY
-from ticketing_server.storage.retired import reinstate
+from ticketing_server.storage.stop_files import remove_stop_files
 from ticketing_server.storage.store import Opened, Store
 
 _MS = 1_000_000
 _NEVER = 1 << 63
 _TOKEN_NEVER = TOKEN_FLOOR_END + (1 << 62)
 """An upper bound for sanity-checking tokens. No real cluster ever reaches this value."""
+_DRILL = (
+    "give the recovered node another cluster secret, because it can stop every node of the old"
+    " cluster that it reaches"
+)
 
 
 class _Founded(NamedTuple):
@@ -101,13 +105,14 @@ def recover(options: Namespace) -> str:
                 f" {meta.index} of term {meta.term}; use the node with the highest term, and among"
                 " those the highest entry. First stop all other nodes and keep them from starting"
                 " again, because the old and the new cluster could grant the same locks. Then add"
-                " --yes",
+                f" --yes. To practise, {_DRILL}",
                 USAGE,
             )
         grace_ms = _prepare(replica, options)
         founded = _found(opened, meta, replica, slot, slots, grace_ms, replaces=True)
-        reinstate(opened.store.directory)
-    return _report("recovered", founded, path, is_json=options.json)
+        remove_stop_files(opened.store.directory)
+    report = _report("recovered", founded, path, is_json=options.json)
+    return report if options.json or slots == 1 else f"{report}if this is a drill, {_DRILL}\n"
 
 
 def grow(options: Namespace) -> str:

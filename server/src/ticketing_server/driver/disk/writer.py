@@ -19,7 +19,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import Succession
 from ticketing_server.storage.records import Mark
 from ticketing_server.storage.replaced import write_replaced
-from ticketing_server.storage.retired import retire
+from ticketing_server.storage.stop_files import write_stop_file
 from ticketing_server.storage.store import MIB, Store, is_full
 
 GROUP_BYTES = 4 * MIB
@@ -142,9 +142,9 @@ class Writer:
 
         self._jobs.put(_Call(write, None))
 
-    def retire(self) -> None:
+    def write_stop_file(self, name: str) -> None:
         """Mark the directory, so that the node can't start again."""
-        self._jobs.put(_Call(partial(retire, self._store.directory), None))
+        self._jobs.put(_Call(partial(write_stop_file, self._store.directory, name), None))
 
     def close(self) -> None:
         """Finish all queued writes, and stop all threads.

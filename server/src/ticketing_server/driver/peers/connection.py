@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any, Protocol
 
 from ticketing_server.driver.clock import clock_ns
@@ -23,7 +22,7 @@ from ticketing_server.peers.handshake import (
     refused_by_peer,
     wrong_protocol,
 )
-from ticketing_server.peers.messages import PeerHello
+from ticketing_server.peers.messages import readable_reply
 from ticketing_server.peers.round_trips import RoundTrip
 from ticketing_server.raft.messages import Append, HeartbeatReply, InstallSnapshot
 
@@ -68,6 +67,9 @@ class Peers(Protocol):
     def authenticated(self, channel: Channel) -> None:
         """Handle a newly authenticated connection."""
 
+    def answered(self, channel: Channel, asked_ns: int) -> bool:
+        """Record a peer's answer to a question from `asked_ns`."""
+
     def refused(self, channel: Channel, refused: PeerRefused) -> None:
         """Log why a connection was rejected."""
 
@@ -95,6 +97,7 @@ class Channel(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._early: list[frames.Frame] = []
         self.where = where
+        self.opened_ns = clock_ns()
         self.transport: Any = None
         self.pair: Pair | None = None
         self.paused = False
@@ -109,6 +112,11 @@ class Channel(asyncio.Protocol):
     def is_in_handshake(self) -> bool:
         """Whether the handshake is still in progress: it has neither succeeded nor failed."""
         return not self._handshake.is_done and not self.was_refused
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the handshake has succeeded, and this node hasn't refused the peer since."""
+        return self._handshake.is_done and not self.was_refused
 
     @property
     def hello(self) -> Hello:
@@ -157,6 +165,9 @@ class Channel(asyncio.Protocol):
                     return
         except frames.BadFrame as error:
             self._bad(error)
+            return
+        if self._reader.is_inside_frame and self.pair is not None and self is self.pair.bulk:
+            self._peers.host.receiving(self.pair.hello.node_id)
 
     def check_secret(self, secrets: Sequence[bytes]) -> None:
         """Close the connection if its secret isn't one of these."""
@@ -276,10 +287,7 @@ class Pair:
         self.control = control
         self.bulk = bulk
         self.slot = said.slot
-        self.hello = PeerHello(
-            said.node_id, said.slot, said.cluster_id, said.is_empty, said.client_address,
-            said.table_versions, said.extras,
-        )  # fmt: skip
+        self.hello = said.peer_hello()
         self.ahead_ms = 0
         """How far the peer's wall clock was ahead of this node's when it last sent its time."""
         self.round_trip = RoundTrip()
@@ -299,8 +307,8 @@ class Pair:
         if channel.transport.get_write_buffer_size() > UNSENT_BYTES_MAX[number]:
             self.end("the peer doesn't read fast enough")
             return
-        if self.hello.extras is None and isinstance(message, HeartbeatReply):
-            message = replace(message, received=None)
+        if isinstance(message, HeartbeatReply):
+            message = readable_reply(message, self.hello.extras)
         channel.write(frames.encode(message))
 
     def send_snapshot(self, message: InstallSnapshot, file: bytes) -> None:
@@ -356,6 +364,8 @@ class Pair:
         if kind in (frames.ECHO, frames.ECHO_REPLY):
             if answer := self.round_trip.receive(kind, body, clock_ns()):
                 self.control.write(answer)
+            else:
+                self._peers.answered(self.control, self.round_trip.asked_ns)
             return
         message = frames.decode(kind, body, self.hello.node_id, self._peers.settings.node_id)
         if isinstance(message, frames.Incoming):
@@ -367,6 +377,7 @@ class Pair:
         incoming = self._incoming
         if incoming is None:
             return
+        self._peers.host.receiving(self.hello.node_id)
         self._chunks.append(body)
         self._chunks_size += len(body)
         if self._chunks_size > incoming.size:

@@ -29,6 +29,9 @@ class PeerHost(Protocol):
     def message(self, message: frames.PeerMessage) -> None:
         """Handle a message from a connected peer."""
 
+    def receiving(self, node_id: int) -> None:
+        """Called when part of a peer's entries or snapshot has arrived."""
+
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         """Handle a snapshot whose file has been fully received."""
 

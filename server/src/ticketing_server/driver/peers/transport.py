@@ -17,11 +17,14 @@ import time
 from collections.abc import Coroutine, Sequence
 from typing import Any
 
+from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.peers.connection import HANDSHAKE_S, Channel, Pair
 from ticketing_server.driver.peers.host import PeerHost, PeerKeys, PeerSettings
 from ticketing_server.driver.peers.names import PeerName, Unresolved
+from ticketing_server.driver.peers.tls import HANG_UPS, tls_options, tls_reason
 from ticketing_server.peers import frames
+from ticketing_server.peers.copies import Copies
 from ticketing_server.peers.handshake import (
     BULK,
     CONTROL,
@@ -35,7 +38,7 @@ from ticketing_server.peers.handshake import (
 )
 from ticketing_server.peers.messages import PeerHello
 from ticketing_server.peers.round_trips import of_majority
-from ticketing_server.raft.messages import InstallSnapshot
+from ticketing_server.raft.messages import COPIED_TERM, InstallSnapshot, Reverted
 from ticketing_server.settings.addresses import Address
 
 DIAL_S = 1.5
@@ -58,7 +61,7 @@ BEAT_S = 0.5
 """If nothing has been sent on a connection for this long, a ping is sent."""
 _LIVE_BEATS = 3
 _ACCEPT_PAUSE_S = 1.0
-_HANG_UPS = (ssl.SSLError, ConnectionResetError, BrokenPipeError)
+_DIAL_AGAIN = "an earlier process of the peer was still connected"
 
 
 class Peers:
@@ -76,6 +79,8 @@ class Peers:
         self._by_node: dict[int, Pair] = {}
         self._halves: dict[tuple[int, int, int], Channel] = {}
         self._handshaking: dict[Channel, None] = {}
+        """The connections that aren't admitted: in their handshake, waiting, or told to stop."""
+        self._copies = Copies()
         self._unreachable: dict[int, str] = {}
         self._bound: list[socket.socket] = []
         self._accepting: dict[asyncio.Task[None], None] = {}
@@ -210,12 +215,12 @@ class Peers:
         tls = self.keys.accept_tls
         try:
             await self.loop.connect_accepted_socket(
-                lambda: Channel(self, self._handshake(None), where), accepted, **_tls_options(tls)
+                lambda: Channel(self, self._handshake(None), where), accepted, **tls_options(tls)
             )
         except OSError as error:
             accepted.close()
             if tls is not None:
-                self.event("peer_refused", where, _tls_reason(error), reason="tls")
+                self.event("peer_refused", where, tls_reason(error), reason="tls")
         except asyncio.CancelledError:
             accepted.close()
             raise
@@ -281,7 +286,7 @@ class Peers:
         elif isinstance(error, TimeoutError) and not isinstance(error, ssl.SSLError):
             text = "no answer"
         elif error is not None and self.keys.dial_tls is not None:
-            text = _tls_reason(error)
+            text = tls_reason(error)
         elif error is not None:
             text = getattr(error, "strerror", None) or str(error) or "no answer"
         elif any(channel.is_in_handshake for channel in channels):
@@ -300,14 +305,14 @@ class Peers:
             try:
                 return await self._connect(host, slot, channel, drawn)
             except OSError as error:
-                if isinstance(error, _HANG_UPS):
+                if isinstance(error, HANG_UPS):
                     raise
         return await self._connect(hosts[-1], slot, channel, drawn)
 
     async def _connect(self, host: str, slot: int, channel: int, drawn: int) -> Channel:
         address = self.settings.addresses[slot]
         tls = self.keys.dial_tls
-        options: dict[str, Any] = _tls_options(tls)
+        options: dict[str, Any] = tls_options(tls)
         if tls is not None:
             options["server_hostname"] = address.host
         async with asyncio.timeout(DIAL_S):
@@ -341,15 +346,15 @@ class Peers:
 
         Each peer has two connections, which are paired up once both have been authenticated.
         """
-        self._handshaking.pop(channel, None)
         said = channel.hello
-        old = self._pairs.get(said.slot)
-        if old is not None and (reason := self._is_double(old, said)):
-            channel.was_refused = True
-            channel.transport.write(frames.frame(frames.REFUSED, reason.encode()))
-            self.event("peer_refused", channel.where, reason, reason="double")
-            channel.close(reason)
+        if self.answered(channel, channel.opened_ns):
             return
+        old = self._pairs.get(said.slot)
+        is_live = old is not None and old.control.silent_beats < _LIVE_BEATS
+        if old is not None and is_live and old.control.hello.run != said.run:
+            self._turn_away(channel, old)
+            return
+        self._handshaking.pop(channel, None)
         key = (said.slot, said.run, said.pair)
         other = self._halves.pop(key, None)
         if other is None or other.hello.channel == said.channel:
@@ -374,20 +379,45 @@ class Peers:
             self.host.peer_up(pair.hello)
             other.take_early()
 
-    def _is_double(self, old: Pair, said: Hello) -> str:
-        """Check whether a new connection may replace the existing one for the same slot.
+    def _turn_away(self, channel: Channel, old: Pair) -> None:
+        """Handle a connection for a slot in which another process has just been heard."""
+        said = channel.hello
+        if old.hello.node_id == said.node_id and old.hello.extras is not None:
+            # This is a restart, unless the earlier process still answers.
+            old.measure(self.to_majority_ns(self.settings.slot))
+            self.loop.call_later(_LIVE_BEATS * BEAT_S, channel.close, _DIAL_AGAIN)
+            return
+        reason = f"another node of slot {said.slot} is already connected"
+        if old.hello.node_id == said.node_id:
+            reason = f"{_two_processes(said)}; stop both, and replace the node"
+        channel.was_refused = True
+        channel.transport.write(frames.frame(frames.REFUSED, reason.encode()))
+        self.event("peer_refused", channel.where, reason, reason="double")
+        channel.close(reason)
 
-        Return the reason for rejecting the new connection, or "" if it is accepted.
+    def _waiting(self, node_id: int) -> list[Channel]:
+        """Return a node's authenticated connections that are neither admitted nor refused."""
+        return [it for it in self._handshaking if it.is_accepted and it.hello.node_id == node_id]
+
+    def answered(self, channel: Channel, asked_ns: int) -> bool:
+        """Record a peer's answer to a handshake or an echo. Return True if the peer is a copy.
+
+        Nobody can tell the original from the copy, so all its processes are then told to stop.
         """
-        there = old.control.hello
-        if there.run == said.run or old.control.silent_beats >= _LIVE_BEATS:
-            return ""
-        if there.node_id == said.node_id:
-            return (
-                f"node {said.node_id:016x} of slot {said.slot} runs in two processes, because its"
-                " directory was copied; stop one of them"
-            )
-        return f"another node of slot {said.slot} is already connected"
+        said = channel.hello
+        if not self._copies.answered(said, asked_ns, clock_ns()):
+            return False
+        reason = f"{_two_processes(said)}; both are told to stop, so replace the node"
+        self.event("peer_refused", channel.where, reason, reason="double")
+        order = Reverted(self.settings.node_id, said.node_id, COPIED_TERM)
+        for waiting in self._waiting(said.node_id):
+            # The peer reads the order only once both of its connections are open.
+            waiting.was_refused = True
+            waiting.write(frames.encode(order))
+            self.loop.call_later(HANDSHAKE_S, waiting.close, reason)
+        self.send(order)
+        self.disconnect(said.node_id, reason)
+        return True
 
     def _close_half(self, key: tuple[int, int, int], channel: Channel) -> None:
         if self._halves.get(key) is channel:
@@ -408,6 +438,8 @@ class Peers:
             del self._by_node[pair.hello.node_id]
             self.event("peer_down", pair.control.where, reason, slot=pair.slot)
             self.host.peer_down(pair.hello.node_id)
+        for waiting in self._waiting(pair.hello.node_id):
+            waiting.close(_DIAL_AGAIN)
 
     def check_identity(self, pair: Pair) -> bool:
         """Disconnect a peer if it now belongs to a different cluster, or has become too old.
@@ -436,16 +468,8 @@ class Peers:
         self.host.peer_event(name, {"peer": where, **fields}, text)
 
 
-def _tls_options(tls: ssl.SSLContext | None) -> dict[str, Any]:
-    return {} if tls is None else {"ssl": tls, "ssl_handshake_timeout": HANDSHAKE_S}
-
-
-def _tls_reason(error: Exception) -> str:
-    """Return the most likely reason why a TLS handshake with a peer failed."""
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return f"the certificate was rejected: {error.verify_message}"
-    if isinstance(error, ssl.SSLError) and error.reason:
-        return f"the TLS handshake failed: {error.reason.lower().replace('_', ' ')}"
-    if isinstance(error, OSError) and not isinstance(error, _HANG_UPS):
-        return explain(error)
-    return "the TLS handshake failed; both nodes need --peer-tls-*, with the same authority"
+def _two_processes(hello: Hello) -> str:
+    return (
+        f"node {hello.node_id:016x} of slot {hello.slot} runs in two processes, because its"
+        " directory was copied"
+    )

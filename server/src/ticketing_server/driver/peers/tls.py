@@ -1,0 +1,27 @@
+"""The options of TLS connections between nodes, and the explanations of their failures."""
+
+from __future__ import annotations
+
+import ssl
+from typing import Any
+
+from ticketing_server.driver.descriptors import explain
+from ticketing_server.driver.peers.connection import HANDSHAKE_S
+
+HANG_UPS = (ssl.SSLError, ConnectionResetError, BrokenPipeError)
+
+
+def tls_options(tls: ssl.SSLContext | None) -> dict[str, Any]:
+    """Return the arguments with which the event loop opens a connection."""
+    return {} if tls is None else {"ssl": tls, "ssl_handshake_timeout": HANDSHAKE_S}
+
+
+def tls_reason(error: Exception) -> str:
+    """Return the most likely reason why a TLS handshake with a peer failed."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"the certificate was rejected: {error.verify_message}"
+    if isinstance(error, ssl.SSLError) and error.reason:
+        return f"the TLS handshake failed: {error.reason.lower().replace('_', ' ')}"
+    if isinstance(error, OSError) and not isinstance(error, HANG_UPS):
+        return explain(error)
+    return "the TLS handshake failed; both nodes need --peer-tls-*, with the same authority"

@@ -1,0 +1,39 @@
+"""Tests that a follower which applies entries slowly holds its leader back."""
+
+from __future__ import annotations
+
+import pytest
+from dispatcher_driver import SPEC
+from node_network import MS, SECOND, founded
+from ticketing_server.cluster import backlog
+from ticketing_server.raft.timing import Windows
+from ticketing_spec.codec import encode
+
+LIMIT = 20_000
+WINDOW = 10_000
+
+
+def test_a_slow_follower_s_backlog_is_bounded_and_it_catches_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(backlog, "BYTES_MAX", LIMIT)
+    monkeypatch.setattr("ticketing_server.raft.core.Windows", lambda: Windows(2_000, bytes=WINDOW))
+    network = founded()
+    leader = network.leader()
+    slow, term = leader.followers()[0], leader.node.raft.term
+    peered, _ = leader.welcome()
+    with monkeypatch.context() as patch:
+        patch.setattr(slow.node, "_may_apply", lambda: False)
+        for batch in range(200):
+            keys = [b"%0100d" % (batch * 10 + n) for n in range(10)]
+            fields = [
+                {"request_id": int(k), "wait_ms": 0, "lease_ms": 60_000, "key": k} for k in keys
+            ]
+            leader.feed(peered, b"".join(encode(SPEC, "client", "acquire", it) for it in fields))
+            network.run(10 * MS)
+        assert [name for name, _ in peered.take()] == ["granted"] * 2_000
+        unapplied = slow.node.raft.log.slice(slow.node.replica.index + 1)
+        assert LIMIT < sum(entry.size for entry in unapplied) <= LIMIT + 2 * WINDOW
+    network.run(SECOND)
+    network.agree()
+    assert network.leader().node.raft.term == term
