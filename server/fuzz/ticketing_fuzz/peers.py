@@ -50,6 +50,10 @@ class _Loop:
         """Return a future-like object."""
         return _Later()
 
+    def time(self) -> float:
+        """Return a time that stands still."""
+        return 0.0
+
     def call_later(self, *_: object) -> Any:
         """Return a timer that can be cancelled."""
         return _Later()

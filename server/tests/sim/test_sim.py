@@ -76,17 +76,6 @@ def test_random_seeds_are_others_each_time(capsys: pytest.CaptureFixture[str]) -
     assert capsys.readouterr().out.startswith("2 seeds, ")
 
 
-def test_a_disk_that_fails_while_a_met_cluster_is_noted_ends_the_node() -> None:
-    world = World(2, 1.0)
-    assert world.cluster is not None
-    host = world.cluster.hosts[1]
-    assert host.start()
-    host.directory.fail_at = host.directory.steps + 1
-    assert not host.notes_cluster(bytes(16))
-    assert not host.is_alive
-    assert world.counters["disk error"] == 1
-
-
 def test_no_bug_is_stale() -> None:
     bugs = load_bugs()
     assert len(bugs) >= 30

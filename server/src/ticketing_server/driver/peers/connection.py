@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Protocol
 
+from ticketing_server.driver.clients.timeouts import Timeout
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.peers.host import PeerHost, PeerSettings
 from ticketing_server.peers import frames
@@ -94,7 +96,7 @@ class Channel(asyncio.Protocol):
         self._peers = peers
         self._handshake = handshake
         self._reader = frames.FrameReader()
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Timeout | None = None
         self._early: list[frames.Frame] = []
         self.where = where
         self.opened_ns = clock_ns()
@@ -139,9 +141,8 @@ class Channel(asyncio.Protocol):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if hasattr(socket, "TCP_USER_TIMEOUT"):
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)
-        self._timer = self._peers.loop.call_later(
-            HANDSHAKE_S, self.close, "the handshake took too long"
-        )
+        too_long = partial(self.close, "the handshake took too long")
+        self._timer = Timeout(self._peers.loop, HANDSHAKE_S, too_long)
         self._peers.handshaking(self)
         if hello := self._handshake.begin():
             self.transport.write(hello)
