@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -79,3 +80,22 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     successor.begin()
     assert successor.wait() == 4
     assert all(node.alive for node in cluster.nodes[1:])
+
+
+@pytest.mark.parametrize("old_program", ["31feb5d3"], indirect=True)
+def test_a_successor_with_two_nodes_stops_a_released_node(
+    cluster: ClusterProcesses, tmp_path: Path
+) -> None:
+    cluster.start()
+    wait_until_ready(*cluster.nodes)
+    for slot in range(3):
+        cluster.kill(slot)
+    assert admin(["recover", "--data-dir", f"{tmp_path}/0", "--yes"]) == 0
+    successor, joining, old = cluster.nodes
+    shutil.rmtree(tmp_path / "1")
+    start_together([successor, joining])
+    wait_until_ready(successor, joining)
+    old.begin()
+    assert old.wait() == 4
+    assert successor.alive
+    assert joining.alive
