@@ -56,6 +56,8 @@ TIMERS_PER_TURN = 256
 
 The rest are deferred to the next iteration, so that a burst of timers doesn't delay clients.
 """
+_HELLO_NS = c.HANDSHAKE_TIMEOUT_MS * MS
+_SLOW_READER_NS = c.SLOW_READER_TIMEOUT_MS * MS
 _UNREAD_NS = SECOND
 """How long an expired timeout waits for the driver to pass on a connection's input."""
 _DRAW_BYTES = 4
@@ -153,7 +155,7 @@ class BaseDispatcher(Inspectable):
             # Even if the connection limit has been reached, wait for the hello frame before
             # rejecting the client. The new connection may be replacing an existing one from the
             # same client.
-            self._set_timer(opened, now_ns + c.HANDSHAKE_TIMEOUT_MS * MS)
+            self._set_timer(opened, now_ns + _HELLO_NS)
             if len(self.handshaking) > (limit := self._limits.handshakes_max):
                 self._event("limit_reached", resource="handshakes", limit=limit)
                 drawn = self.handshaking.draw(int.from_bytes(entropy[-_DRAW_BYTES:], "big"))
@@ -202,7 +204,7 @@ class BaseDispatcher(Inspectable):
         paused = self.connections.get(connection)
         if paused is not None and paused.is_established:
             paused.state, paused.heard_ns = PAUSED, now_ns
-            self._set_timer(paused, now_ns + c.SLOW_READER_TIMEOUT_MS * MS)
+            self._set_timer(paused, now_ns + _SLOW_READER_NS)
 
     def resume(self, connection: int, now_ns: int) -> None:
         """See `Dispatcher.resume`."""
@@ -447,11 +449,11 @@ class BaseDispatcher(Inspectable):
             if connection.state is DENIED:
                 self._close(connection, connection.denial)
             elif connection.state is GREETED:
-                if self._is_overdue(connection, c.HANDSHAKE_TIMEOUT_MS * MS, now_ns):
+                if self._is_overdue(connection, _HELLO_NS, now_ns):
                     text = "no hello after 5 s"
                     self._close(connection, Closing(c.ERROR_HANDSHAKE_TIMEOUT, text))
             elif connection.state is PAUSED:
-                if self._is_overdue(connection, c.SLOW_READER_TIMEOUT_MS * MS, now_ns):
+                if self._is_overdue(connection, _SLOW_READER_NS, now_ns):
                     text = f"more than {self._limits.unsent_bytes} bytes were not read for 30 s"
                     self._close(connection, Closing(c.ERROR_SLOW_READER, text))
             else:
