@@ -101,6 +101,11 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
         help="start this ticketingd instead of the reference server",
     )
     parser.add_argument(
+        "--with-server",
+        action="store_true",
+        help="leave out the cases that start no real server",
+    )
+    parser.add_argument(
         "--report",
         type=Path,
         default=REPORT_DIR,
@@ -378,6 +383,7 @@ def main(arguments: list[str]) -> int:
                 {
                     "languages": [language.name for language in found.languages],
                     "cases": options.case,
+                    "with_server": options.with_server,
                     "share": options.share,
                     "results": str(results_path),
                     "kaitai": parser,
@@ -398,7 +404,7 @@ def main(arguments: list[str]) -> int:
         faults += stale_server_lines(results)
     if is_complete and options.daemon:
         faults += stale_daemon_lines(results)
-    if is_complete and not suites and not options.only:
+    if is_complete and not (suites or options.only or options.with_server):
         named = {name for result in results for name in result.requirements}
         shown_there = all_tests(found.languages, [CLUSTER_SUITE])
         named |= {name for test in shown_there for name in test.requirements}

@@ -37,6 +37,7 @@ class State:
         everything = load_languages()
         self.languages = [everything[name] for name in told["languages"]]
         self.patterns: list[str] = told["cases"]
+        self.with_server: bool = told["with_server"]
         self.share: Share = tuple(told["share"])
         self.results_path = Path(told["results"])
         parser = KaitaiParser(Path(told["kaitai"])) if told["kaitai"] else None
@@ -140,10 +141,10 @@ class TestFile(pytest.File):
     __test__ = False
 
     def collect(self) -> Iterator[pytest.Item]:
-        """Yield the tests in the file that match `--case`."""
+        """Yield the tests in the file that `--case` and `--with-server` select."""
         state = self.config.stash[_STATE]
         for test in file_tests(self.path, state.languages):
-            if state.wants(test.id):
+            if state.wants(test.id) and (test.starts_server or not state.with_server):
                 name = f"{test.id.partition('/')[2]}:{test.column}"
                 yield TestItem.from_parent(self, name=name, test=test, state=state)
 

@@ -110,12 +110,21 @@ class Case:
         return replace(self, counts=counts, seconds=self.soak_seconds)
 
     @property
+    def starts_server(self) -> bool:
+        """Whether a real server takes part, and not only scripted ones."""
+        return _starts_server(self.steps)
+
+    @property
     def id(self) -> str:
         """The id: `suite/name`, followed by the parameters in brackets if there are any."""
         if not self.parameters:
             return f"{self.suite}/{self.name}"
         values = ",".join(f"{name}={value}" for name, value in self.parameters)
         return f"{self.suite}/{self.name}[{values}]"
+
+
+def _starts_server(steps: tuple[Step, ...]) -> bool:
+    return any(step.verb in ("server", "cluster") or _starts_server(step.block) for step in steps)
 
 
 @dataclass

@@ -50,6 +50,7 @@ class Test:
     `network` is the ability to simulate network partitions, and `disk` is the ability to create
     small disks that a test can fill up.
     """
+    starts_server: bool = field(default=False, kw_only=True)
 
     @property
     def column(self) -> str:
@@ -97,6 +98,7 @@ def _case_tests(case: Case, language: Language, api: str) -> Iterator[Test]:
         missing=language.can(case.needs, api),
         run=partial(_run_script, case, language, api),
         machine=case.machine,
+        starts_server=case.starts_server,
     )
     if case.suite != identity.SUITE:
         yield base
@@ -104,7 +106,7 @@ def _case_tests(case: Case, language: Language, api: str) -> Iterator[Test]:
     yield replace(base, run=partial(identity.run_scripted, case, language, api))
     if identity.REAL_FLAG in case.flags:
         real = partial(identity.run_real, case, language, api)
-        yield replace(base, id=f"{case.id}+real", run=real)
+        yield replace(base, id=f"{case.id}+real", run=real, starts_server=True)
 
 
 def file_tests(path: Path, languages: list[Language]) -> list[Test]:
