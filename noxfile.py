@@ -70,15 +70,21 @@ def tests(session: nox.Session) -> None:
 
 @nox.session
 def ci(session: nox.Session) -> None:
-    """Run what CI runs after the tests: the quick checks, and a share of the slow ones."""
+    """Run what CI runs after the tests: the quick checks, and a few of the slow ones."""
     run(session, "-m", "tools.checks", "ci", *session.posargs, checks=True)
 
 
 @nox.session
 def full(session: nox.Session) -> None:
-    """Run every test and check. `-- --list` lists the parts, and `-- --only PART` runs one."""
+    """Run all but `bugs`. `-- --list` lists the parts, and `-- --only PART` runs one."""
     development(checks=True, frameworks=True)
     run(session, "-m", "tools.checks", "full", *session.posargs, checks=True)
+
+
+@nox.session
+def bugs(session: nox.Session) -> None:
+    """Fuzz the parsers, and check that the tests find deliberate bugs. Takes options as `full`."""
+    run(session, "-m", "tools.checks", "bugs", *session.posargs, checks=True)
 
 
 @nox.session

@@ -21,6 +21,8 @@ from ticketing_spec.own_tools import FOLDER, PROGRAMS
 
 POSTGRESQL_VERSIONS = Path("/usr/lib/postgresql")
 """Debian installs each version's server here, and doesn't put it on the PATH."""
+PYTHONS = ("python3.11", "python3.15")
+"""The oldest and the newest CPython. The client's exit hook relies on undocumented behaviour."""
 
 
 @dataclass(frozen=True)
@@ -135,6 +137,10 @@ TOOLS = (
         "lib/dotnet/dotnet",
     ),
     from_conda(".NET SDK", "the C# client", "dotnet10", "dotnet-sdk=10", "lib/dotnet/dotnet"),
+    *(
+        from_conda("CPython", "the client's exit hook", name, name.replace("python", "python="))
+        for name in PYTHONS
+    ),
     from_conda("Bun", "the JavaScript client", "bun", "bun=1"),
     from_conda("Deno", "the JavaScript client", "deno", "deno=2"),
     from_conda("Compose", "the Deploy page's files", "docker-compose", "docker-compose"),

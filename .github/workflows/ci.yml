@@ -17,3 +17,19 @@ jobs:
       - if: failure()
         uses: actions/upload-artifact@v4
         with: { name: logs, path: .nox/logs, include-hidden-files: true }
+
+  # The Python client's exit hook relies on undocumented behaviour of CPython.
+  exit-hook:
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.15"]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "${{ matrix.python }}" }
+      - run: pip install ./server ./clients/python pytest
+      - run: python -m pytest clients/python/tests/test_exit.py

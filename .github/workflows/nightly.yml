@@ -5,13 +5,17 @@ on:
   workflow_dispatch:
 permissions: { contents: read }
 jobs:
-  full:
+  checks:
+    strategy:
+      fail-fast: false
+      matrix:
+        level: [full, bugs]
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/toolchains
-      - run: ./nox -s full
+      - run: ./nox -s ${{ matrix.level }}
       - if: failure()
         uses: actions/upload-artifact@v4
-        with: { name: logs, path: .nox/logs, include-hidden-files: true }
+        with: { name: "logs-${{ matrix.level }}", path: .nox/logs, include-hidden-files: true }

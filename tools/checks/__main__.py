@@ -3,28 +3,25 @@
 from __future__ import annotations
 
 import argparse
-import subprocess
 import sys
 from collections.abc import Sequence
 
-from ticketing_conformance.share import WHOLE, Share, share_of
+from ticketing_conformance.share import names_in, share_of
 
 from tools.checks.levels import LEVELS, Levels
 from tools.checks.runner import Part, Runner
-from tools.environments import ROOT, WORK, table_folder
-
-CI_SHARES = 32
-
-
-def share_of_commit() -> Share:
-    """Return the share of the slow checks that CI runs for this commit."""
-    commit = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True)
-    return int(commit.stdout.strip() or "0", 16) % CI_SHARES + 1, CI_SHARES
+from tools.environments import WORK, table_folder
 
 
 def is_named(part: Part, names: Sequence[str]) -> bool:
     """Return whether `--only` selects a part: `slow/go` goes by that name, `slow` and `go`."""
     return any(name == part.name or name in part.name.split("/") for name in names)
+
+
+def parts_beyond(parts: Sequence[Part], levels: Levels) -> list[Part]:
+    """Return the parts of the slow levels that aren't among `parts`."""
+    slow = {part.name: part for part in [*levels.ci(), *levels.full(), *levels.bugs()]}
+    return [part for name, part in slow.items() if all(name != own.name for own in parts)]
 
 
 def main(arguments: list[str]) -> int:
@@ -40,16 +37,21 @@ def main(arguments: list[str]) -> int:
     )
     parser.add_argument("--list", action="store_true", help="list the parts instead")
     parser.add_argument(
-        "--share", type=share_of, metavar="K/N", help="for ci: this share of the slow checks"
+        "--share", type=share_of, metavar="K/N", help="for ci: add this share of the slow parts"
     )
     options = parser.parse_args(arguments)
     if options.share and options.level != "ci":
         parser.error(f"--share goes with the level ci (got {options.level})")
-    share = options.share or (share_of_commit() if options.level == "ci" else WHOLE)
-    needs_table = options.level in ("tests", "ci", "full")
-    table = table_folder("checked") if needs_table else None
-    parts = list(LEVELS[options.level](Levels({"PYTHONPATH": str(table)} if table else {}, share)))
+    table = table_folder("checked") if options.level in ("tests", "ci", "full") else None
+    levels = Levels({"PYTHONPATH": str(table)} if table else {})
+    parts = list(LEVELS[options.level](levels))
+    if options.share:
+        slow = parts_beyond([*parts, *levels.tests()], levels)
+        names = names_in(options.share, (part.name for part in slow))
+        parts += [part for part in slow if part.name in names]
     for name in options.only:
+        if options.level in ("ci", "full") and not any(is_named(part, [name]) for part in parts):
+            parts += [part for part in parts_beyond(parts, levels) if is_named(part, [name])]
         if not any(is_named(part, [name]) for part in parts):
             known = ", ".join(part.name for part in parts)
             parser.error(f"--only must name one of {known} (got {name})")
@@ -57,9 +59,7 @@ def main(arguments: list[str]) -> int:
     if options.list:
         print(*(part.name for part in parts), sep="\n")
         return 0
-    if share != WHOLE:
-        print("the slow checks of this run are those of --share {}/{}".format(*share), flush=True)
-    return Runner(WORK / "logs").run(parts)
+    return Runner(WORK / "logs", options.level).run(parts)
 
 
 if __name__ == "__main__":

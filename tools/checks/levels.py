@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from ticketing_conformance.adapters.languages import load_languages
-from ticketing_conformance.share import WHOLE, Share
 
-from tools.checks.runner import CORES, SLOTS, Command, Part
+from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 from tools.checks.tasks import task_parts
 from tools.environments import ROOT
+from tools.released import COMMITS
+from tools.toolchains import PYTHONS
 
 TYPED = (
     "spec/src",
@@ -25,8 +26,18 @@ TYPED = (
 PACKAGES_WITH_PYTEST = {"server": "server", "python": "clients/python", "spec": "spec"}
 CI_SUITES = ("vectors", "identity", "mixed")
 OTHER_SUITES = ("behaviour", "faults", "hostile")
+CI_DAEMON_CASES = (
+    "behaviour/extend",
+    "behaviour/lease-ends-and-hands-on",
+    "behaviour/waiter-keeps-its-place",
+    "behaviour/wrong-secret",
+    "behaviour/mtls",
+)
 CI_CLUSTER_CASES = ("a-queue-over-a-kill", "clients-find-the-leader", "held-back-waiters")
 CI_SEEDS = 8
+PYTEST_OPTIONS = ("-q", "-rfEs", f"--junitxml={REPORTS}/pytest.xml")
+SIMULATOR = {"PYTHONPATH": "server/sim"}
+QUICKSTARTS = "tools/tests/test_quickstarts.py"
 CLIENTS = frozenset(load_languages())
 ENGINE_MANIFEST = "--manifest-path=server/engine/Cargo.toml"
 DAEMON = "server/engine/target/checked/ticketingd"
@@ -36,6 +47,8 @@ INSTALLS = (
     "docs/tests/test_snippets.py::test_the_servers_install_as_their_pages_say",
 )
 """The tests that build the servers from nothing, as a new user does."""
+IN_OTHER_PARTS = ("tests/go", "tests/java", "links")
+"""The parts that `full` leaves out, because slow/go, slow/java and api-pages do their work too."""
 CHECK_ONLY = {"CI": "true"}
 """Makes a generator report an outdated file instead of writing it."""
 
@@ -48,15 +61,44 @@ def lacks(program: str) -> str:
     return "" if shutil.which(program) else f"{program} is not installed"
 
 
-def harness(report: str, *words: str) -> Command:
-    folder = f"--report=conformance/report/{report}"
-    return python("ticketing_conformance", "--require-all", folder, *words)
+def pytest(*words: str) -> Command:
+    return python("pytest", *PYTEST_OPTIONS, *words)
 
 
-def _daemon_part(name: str, *commands: Command) -> Part:
-    """Return a part that builds ticketingd, and then runs these commands."""
+def harness(name: str, *words: str) -> Part:
+    """Return a part that runs the conformance harness with these options."""
+    folder = f"conformance/report/{name.replace('/', '-')}"
+    command = python("ticketing_conformance", "--require-all", f"--report={folder}", *words)
+    reports = f"{folder}/junit.xml"
+    return Part(name, [command], {}, CORES, CLIENTS, has_tests=True, other_reports=reports)
+
+
+def _after_daemon(part: Part) -> Part:
+    """Return a part that builds ticketingd first."""
     build = ("cargo", "build", ENGINE_MANIFEST, "--locked", "--profile=checked", "-pticketingd")
-    return Part(name, [build, *commands], slots=CORES, missing=lacks("cargo"))
+    return replace(part, commands=[build, *part.commands], missing=lacks("cargo"))
+
+
+def _compatibility(name: str, side: str, *words: str) -> Part:
+    """Return a part that runs cases with one side from each released commit."""
+    folder = f"conformance/report/released-{name}"
+    common = python("tools.compatibility", side, "--require-all", *words)
+    commands = [(*common, f"--commit={one}", f"--report={folder}/{one}") for one in COMMITS]
+    part = harness(f"compatibility/{name}")
+    return replace(part, commands=commands, other_reports=f"{folder}/*/junit.xml")
+
+
+def _exit_hook(program: str) -> Part:
+    """Return a part that tests the Python client's exit hook with another interpreter."""
+    folder = f".nox/{program}"
+    own = f"{folder}/bin/python"
+    projects = ("--editable=server", "--editable=clients/python")
+    commands = [
+        (program, "-m", "venv", "--clear", folder),
+        (own, "-m", "pip", "install", "--quiet", "pytest>=8,<10", *projects),
+        (own, "-m", "pytest", *PYTEST_OPTIONS, "clients/python/tests/test_exit.py"),
+    ]
+    return Part(f"exit-hook/{program}", commands, has_tests=True, missing=lacks(program))
 
 
 @dataclass(frozen=True)
@@ -64,7 +106,6 @@ class Levels:
     """Builds the parts. `table` has the variables that give servers the compiled lock table."""
 
     table: Mapping[str, str]
-    share: Share = WHOLE
 
     def tests(self) -> Iterator[Part]:
         """The unit, model and scenario tests of the server, both tables and every client."""
@@ -106,54 +147,57 @@ class Levels:
         yield from task_parts("packages")
 
     def ci(self) -> Iterator[Part]:
-        """What CI runs after `tests`: the quick checks, and one share of the slow ones."""
-        suites = [f"--suite={suite}" for suite in CI_SUITES]
-        yield Part("conformance/bytes", [harness("bytes", *suites)], slots=CORES, builds=CLIENTS)
+        """What CI runs after `tests`. The set is fixed, so its result depends only on the files."""
+        # Each worker starts its own adapters, which is most of the work in a short run.
+        workers = f"-n{SLOTS}"
+        yield harness("conformance/bytes", workers, *(f"--suite={suite}" for suite in CI_SUITES))
         yield self._server_suite()
+        cases = (f"--case={case}" for case in CI_DAEMON_CASES)
+        yield _after_daemon(harness("conformance/share", f"--daemon={DAEMON}", workers, *cases))
         yield from self._quick()
-        number, shares = self.share
-        some = (f"--first={(number - 1) * CI_SEEDS}", f"--seeds={CI_SEEDS}")
-        seeds = python("ticketing_sim", *some, "--engine", self._engines())
+        seeds = python("ticketing_sim", f"--seeds={CI_SEEDS}", "--engine", self._engines())
         yield Part("sim/few", [seeds], self._with_table("server/sim"), slots=CORES)
-        cases = [f"--case=cluster/{name}" for name in CI_CLUSTER_CASES]
-        yield Part("cluster/few", [harness("cluster", *cases)], slots=SLOTS, builds=CLIENTS)
-        suites = [f"--suite={suite}" for suite in OTHER_SUITES]
-        others = harness("share", *suites, *self._share_of_cases())
-        yield Part("conformance/share", [others], slots=CORES, builds=CLIENTS)
-        yield from self._divisible()
-        yield from list(self._slow())[number - 1 :: shares]
+        cases = (f"--case=cluster/{name}" for name in CI_CLUSTER_CASES)
+        yield replace(harness("cluster/few", *cases), slots=SLOTS)
 
     def full(self) -> Iterator[Part]:
-        """Everything except the soak tests and the benchmarks."""
-        everything = python("ticketing_conformance", "--require-all")
-        # Alone, because many cases have a bound of a second or two, which a compiler can use up.
-        yield Part("conformance/all", [everything], slots=SLOTS, builds=CLIENTS)
-        yield Part("sim/seeds", [python("ticketing_sim")], {"PYTHONPATH": "server/sim"}, CORES)
-        # The runbooks, frameworks, databases and installations take minutes, which CI can't spare.
-        runbooks = (str(path.relative_to(ROOT)) for path in sorted(ROOT.glob(RUNBOOKS)))
-        yield self._pytest("slow/runbooks", *runbooks)
+        """Everything except `bugs`, the soak tests and the benchmarks."""
+        # The parts that need all clients can only follow one another, so they start first.
+        yield from self._with_all_clients()
+        rest = [*self._slow(), self._server_suite(), *self.tests(), *self._quick()]
+        yield from (part for part in rest if part.name not in IN_OTHER_PARTS)
+
+    def bugs(self) -> Iterator[Part]:
+        """Fuzzing, and the checks that the cases and the simulator find deliberate bugs."""
+        yield Part("mutants", [python("tools.mutants")], slots=CORES, builds=frozenset(["python"]))
+        yield Part("sim/bugs", [python("ticketing_sim", "--bugs")], SIMULATOR, slots=CORES)
+        yield Part("fuzz", [python("ticketing_fuzz")], {"PYTHONPATH": "server/fuzz"}, slots=CORES)
+        yield from task_parts("fuzz")
+        # Running these needs cargo-fuzz, so they are only compiled.
+        targets = [
+            ("cargo", "check", f"--manifest-path={crate}/fuzz/Cargo.toml")
+            for crate in ("server/engine/ticketingd", "clients/rust")
+        ]
+        yield Part("rust-fuzz-targets", targets, slots=CORES, missing=lacks("cargo"))
+
+    def _with_all_clients(self) -> Iterator[Part]:
+        # These two run alone, because they race the protocol's fixed times and the elections.
+        yield replace(harness("conformance/all"), slots=SLOTS)
+        yield replace(harness("cluster/all", "--suite=cluster"), slots=SLOTS)
+        daemon = f"--daemon={DAEMON}"
+        suites = (f"--suite={suite}" for suite in ("identity", "mixed", *OTHER_SUITES))
+        clients = harness("conformance/ticketingd-clients", daemon, "--with-server", *suites)
+        yield replace(_after_daemon(clients), slots=SLOTS - 1)
         yield replace(self._pytest("slow/integrations", "integrations/tests"), builds=CLIENTS)
-        yield self._pytest("slow/installs", *INSTALLS)
-        yield from self._slow()
-        yield from self._compatibility()
-        yield from self._divisible()
-        yield self._server_suite()
-        yield from self.tests()
-        yield from self._quick()
-
-    def _compatibility(self) -> Iterator[Part]:
-        """The released clients against both servers, and the clients against the released ones."""
-
-        def released(side: str, report: str, *words: str) -> Command:
-            folder = f"--report=conformance/report/{report}"
-            return python("tools.compatibility", side, "--require-all", folder, *words)
-
-        clients = released("clients", "released-clients")
-        yield Part("compatibility/clients", [clients], slots=CORES, builds=CLIENTS)
-        clients = released("clients", "released-clients-ticketingd", f"--daemon={DAEMON}")
-        yield replace(_daemon_part("compatibility/ticketingd", clients), builds=CLIENTS)
-        server = released("server", "released-server")
-        yield Part("compatibility/server", [server], slots=CORES, builds=CLIENTS)
+        yield _compatibility("clients", "clients")
+        yield _after_daemon(_compatibility("ticketingd", "clients", daemon))
+        yield _compatibility("server", "server")
+        yield replace(self._pytest("slow/bench", "bench/tests"), builds=CLIENTS)
+        tools = self._pytest("slow/tools", "tools/tests", f"--ignore={QUICKSTARTS}")
+        yield replace(tools, builds=CLIENTS)
+        yield Part("demo", [python("tools.demo.languages")], slots=CORES, builds=CLIENTS)
+        references = python("tools.site", "--api", "--out=build/site-with-api")
+        yield Part("api-pages", [references], CHECK_ONLY, CORES, CLIENTS)
 
     def _quick(self) -> Iterator[Part]:
         yield from self.lint()
@@ -162,79 +206,42 @@ class Levels:
         yield Part("links", [python("tools.site")], CHECK_ONLY)
 
     def _server_suite(self) -> Part:
-        command = harness("compiled", "--suite=server")
-        return Part("conformance/compiled", [command], self.table, missing=self._lacks_table())
-
-    def _divisible(self) -> Iterator[Part]:
-        """The slow parts that can run a share of their own work."""
-        share = self._share_flag()
-        simulator = {"PYTHONPATH": "server/sim"}
-        yield Part("sim/bugs", [python("ticketing_sim", "--bugs", share)], simulator, slots=CORES)
-        mutants = python("tools.mutants", share)
-        yield Part("mutants", [mutants], slots=CORES, builds=frozenset(["python"]))
-        suites = [f"--suite={suite}" for suite in ("identity", "mixed", *OTHER_SUITES)]
-        cases = (*suites, *self._share_of_cases())
-        clients = harness("ticketingd-clients", f"--daemon={DAEMON}", *cases)
-        part = _daemon_part("conformance/ticketingd-clients", clients)
-        yield replace(part, slots=SLOTS - 1, builds=CLIENTS)
-        cluster = harness("cluster", "--suite=cluster", share)
-        yield Part("cluster/all", [cluster], slots=SLOTS, builds=CLIENTS)
+        part = replace(harness("conformance/compiled", "--suite=server"), builds=frozenset())
+        return replace(part, environment=self.table, slots=1, missing=self._lacks_table())
 
     def _slow(self) -> Iterator[Part]:
-        """The slow parts that run whole. CI takes them in turns."""
-        fuzzer = {"PYTHONPATH": "server/fuzz", **CHECK_ONLY}
-        yield Part("fuzz", [python("ticketing_fuzz")], fuzzer, slots=CORES)
-        # Running these needs cargo-fuzz, so they are only compiled.
-        targets = [
-            ("cargo", "check", f"--manifest-path={crate}/fuzz/Cargo.toml")
-            for crate in ("server/engine/ticketingd", "clients/rust")
-        ]
-        yield Part("rust-fuzz-targets", targets, slots=CORES, missing=lacks("cargo"))
+        # The runbooks mostly wait for timeouts and alerts, so they take little of the machine.
+        runbooks = (str(path.relative_to(ROOT)) for path in sorted(ROOT.glob(RUNBOOKS)))
+        yield replace(self._pytest("slow/runbooks", *runbooks), slots=1)
+        yield Part("sim/seeds", [python("ticketing_sim")], SIMULATOR, CORES)
+        yield self._pytest("slow/installs", *INSTALLS)
         for name, folder in PACKAGES_WITH_PYTEST.items():
             yield self._pytest(f"slow/{name}", f"{folder}/tests", "-m", "slow")
         yield self._pytest("slow/conformance", "conformance/tests")
         no_installs = [f"--deselect={test}" for test in INSTALLS]
         yield self._pytest("slow/deploy", "deploy/tests", *no_installs)
         yield self._pytest("slow/docs", "docs/tests", f"--ignore-glob={RUNBOOKS}", *no_installs)
-        yield replace(self._pytest("slow/bench", "bench/tests"), builds=CLIENTS)
-        quickstarts = "tools/tests/test_quickstarts.py"
-        tools = self._pytest("slow/tools", "tools/tests", f"--ignore={quickstarts}")
-        yield replace(tools, builds=CLIENTS)
-        for name in sorted(CLIENTS):
-            test = f"{quickstarts}::test_the_quickstart_of_a_language[{name}]"
-            command = python("pytest", "-q", "-rfEs", test)
-            yield Part(f"quickstart/{name}", [command], builds=frozenset([name]), has_tests=True)
-        pages = self._pytest("quickstart/pages", quickstarts, "-k", "not of_a_language")
-        yield replace(pages, builds=frozenset(["javascript"]))
-        server_suite = harness("ticketingd", f"--daemon={DAEMON}", "--suite=server")
-        yield _daemon_part("conformance/ticketingd", server_suite)
+        server_suite = harness("conformance/ticketingd", f"--daemon={DAEMON}", "--suite=server")
+        yield replace(_after_daemon(server_suite), builds=frozenset())
         tested = ("-pticketing-table", "-pticketingd")
-        yield _daemon_part(
-            "slow/ticketingd",
+        commands = [
             ("cargo", "test", ENGINE_MANIFEST, "--profile=checked", *tested),
-            python("pytest", "-q", "-rfEs", "server/engine/ticketingd/tests"),
-        )
+            pytest("server/engine/ticketingd/tests"),
+        ]
+        yield _after_daemon(Part("slow/ticketingd", commands, slots=CORES, has_tests=True))
+        for name in sorted(CLIENTS):
+            command = pytest(f"{QUICKSTARTS}::test_the_quickstart_of_a_language[{name}]")
+            yield Part(f"quickstart/{name}", [command], builds=frozenset([name]), has_tests=True)
+        pages = self._pytest("quickstart/pages", QUICKSTARTS, "-k", "not of_a_language")
+        yield replace(pages, builds=frozenset(["javascript"]))
         yield from task_parts("slow")
         yield from task_parts("api")
         yield from self.packages()
-        yield Part("demo", [python("tools.demo.languages")], builds=CLIENTS)
-        references = python("tools.site", "--api", "--out=build/site-with-api")
-        yield Part("api-pages", [references], CHECK_ONLY, builds=CLIENTS)
+        yield from map(_exit_hook, PYTHONS)
 
     def _pytest(self, name: str, *words: str) -> Part:
-        command = python("pytest", "-q", "-rfEs", f"-n{CORES}", "--dist=worksteal", *words)
+        command = pytest(f"-n{CORES}", "--dist=worksteal", *words)
         return Part(name, [command], self.table, slots=CORES, has_tests=True)
-
-    def _share_flag(self) -> str:
-        return "--share={}/{}".format(*self.share)
-
-    def _share_of_cases(self) -> list[str]:
-        """Return the harness's options for this share.
-
-        Each worker starts its own adapters, which is most of a share's work. With many workers,
-        those starts stall the cases that run beside them for seconds.
-        """
-        return [] if self.share == WHOLE else [self._share_flag(), f"-n{SLOTS}"]
 
     def _engines(self) -> str:
         return "mixed" if self.table else "python"
@@ -252,4 +259,5 @@ LEVELS: dict[str, Callable[[Levels], Iterator[Part]]] = {
     "packages": Levels.packages,
     "ci": Levels.ci,
     "full": Levels.full,
+    "bugs": Levels.bugs,
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
 import subprocess
 import time
@@ -15,13 +16,17 @@ from pathlib import Path
 
 from ticketing_server.driver.environment import clean_environment
 
-from tools.checks.counts import count, summary
+from tools.checks.reports import OUTCOMES, count, readable, stream_suffix, summary
 from tools.environments import ROOT
 
 CORES = min(os.cpu_count() or 1, 8)
 # Most tests spend much of their time waiting, so two of them share a core.
 SLOTS = 2 * CORES
 FAILURE_LINES = 80
+SKIPPED_EXIT = 77
+"""The exit code of a command that can't run on this machine, as in Automake and CTest."""
+REPORTS = "{reports}"
+"""In a command or a variable, this stands for the folder that takes the part's test reports."""
 Command = Sequence[str]
 
 
@@ -37,7 +42,9 @@ class Part:
     builds: frozenset[str] = frozenset()
     """The clients whose build folders it uses. Two parts never use the same one at once."""
     has_tests: bool = False
-    """Whether it fails if its output reports no test, which guards against a silent runner."""
+    """Whether it fails if its reports have no test, which guards against a silent runner."""
+    other_reports: str = ""
+    """A pattern for the JUnit files that it writes outside `REPORTS`."""
     missing: str = ""
     """Why it can't run on this machine."""
 
@@ -50,31 +57,32 @@ class Outcome:
     failure: str
     output: str
     seconds: float
+    tests: Counter[str]
 
     @property
     def counts(self) -> Counter[str]:
-        """The part's tests. A part without tests, such as a linter, counts as one."""
+        """The part's tests. A linter adds nothing, unless it fails or is skipped."""
         if self.part.missing:
             return Counter(skipped=1)
-        found = count(self.output)
-        if self.failure:
-            found["failed"] = max(found["failed"], 1)
-        return found if found.total() else Counter(passed=1)
+        return self.tests | Counter(failed=1) if self.failure else self.tests
 
     def line(self) -> str:
         if self.part.missing:
             return f"skipped {self.part.name}: {self.part.missing}"
         word = "FAILED " if self.failure else "ok     "
-        counts = count(self.output)
-        tests = f"  {summary(counts)}" if counts.total() else ""
+        tests = f"  {summary(self.tests)}" if self.tests.total() else ""
         return f"{word} {self.part.name:<24}{self.seconds:5.0f} s{tests}"
 
 
 class Runner:
-    """Runs parts, and keeps the output of each in a file in `logs`."""
+    """Runs parts, and keeps the output and the reports of each in `logs`.
 
-    def __init__(self, logs: Path) -> None:
+    The file `LEVEL.total` there gets the numbers of passed, failed and skipped tests.
+    """
+
+    def __init__(self, logs: Path, level: str) -> None:
         self._logs = logs
+        self._total = logs / f"{level}.total"
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._is_interrupted = False
 
@@ -91,7 +99,9 @@ class Runner:
         print(f"\n{len(outcomes)} parts in {time.monotonic() - began:.0f} s", end="")
         print(f"; failed: {', '.join(one.part.name for one in failed)}" if failed else "", end="")
         print(f"; output and reasons for skips are in {os.path.relpath(self._logs)}")
-        print(summary(sum((outcome.counts for outcome in outcomes), Counter())), flush=True)
+        total = sum((outcome.counts for outcome in outcomes), Counter[str]())
+        self._total.write_text(" ".join(str(total[outcome]) for outcome in OUTCOMES) + "\n")
+        print(summary(total) if total else "these parts are checks without tests", flush=True)
         return 1 if failed else 0
 
     def _run_all(self, waiting: list[Part]) -> list[Outcome]:
@@ -120,41 +130,64 @@ class Runner:
 
     def _run_part(self, part: Part) -> Outcome:
         began = time.monotonic()
-        failure = ""
         log = self._log_of(part)
         log.write_text(part.missing)
-        for command in () if part.missing else part.commands:
-            if failure := self._run_command(command, part, log):
-                break
-        output = log.read_text(encoding="utf-8", errors="replace")
-        counts = count(output)
-        if not failure and counts["failed"]:
+        folder = log.with_suffix("")
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir()
+        for outdated in _reports_of(part, folder):
+            outdated.unlink()
+        failure = ""
+        tests: Counter[str] = Counter()
+        try:
+            for number, command in enumerate(() if part.missing else part.commands):
+                code = self._run_command(command, part, folder / str(number))
+                tests["skipped"] += code == SKIPPED_EXIT
+                if code not in (0, SKIPPED_EXIT):
+                    failure = f"`{' '.join(command)}` ended with {code}"
+                    break
+            tests += count(_reports_of(part, folder))
+        except (OSError, ValueError) as error:
+            failure = failure or str(error)
+        if not failure and tests["failed"]:
             failure = "it reported failed tests"
-        if part.has_tests and not (failure or part.missing or counts.total()):
+        if part.has_tests and not (failure or part.missing or tests.total()):
             failure = "it reported no tests"
-        return Outcome(part, failure, output, time.monotonic() - began)
+        output = log.read_text(encoding="utf-8", errors="replace")
+        return Outcome(part, failure, output, time.monotonic() - began, tests)
 
-    def _run_command(self, command: Command, part: Part, log: Path) -> str:
+    def _run_command(self, command: Command, part: Part, stem: Path) -> int:
+        """Run a command, and return its exit code. `stem` names the file for a streamed report."""
         if self._is_interrupted:
-            return "interrupted"
-        with log.open("ab", buffering=0) as output:
-            output.write(f"$ {' '.join(command)}\n".encode())
-            try:
-                process = subprocess.Popen(
-                    command,
-                    cwd=ROOT,
-                    env={**clean_environment(), **part.environment},
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=output,
-                    process_group=0,
-                )
-            except OSError as error:
-                return f"{command[0]} could not be started: {error}"
-        self._processes.add(process)
-        code = process.wait()
-        self._processes.discard(process)
-        return f"`{' '.join(command)}` ended with {code}" if code else ""
+            raise InterruptedError("interrupted")
+        folder = str(stem.parent)
+        words = [word.replace(REPORTS, folder) for word in command]
+        variables = {name: text.replace(REPORTS, folder) for name, text in part.environment.items()}
+        log = self._log_of(part)
+        suffix = stream_suffix(command)
+        printed = stem.with_suffix(suffix) if suffix else log
+        with log.open("ab", buffering=0) as output, printed.open("ab") as stdout:
+            output.write(f"$ {' '.join(words)}\n".encode())
+            process = subprocess.Popen(
+                words,
+                cwd=ROOT,
+                env={**clean_environment(), **variables},
+                stdin=subprocess.DEVNULL,
+                stdout=stdout,
+                stderr=output,
+                process_group=0,
+            )
+            self._processes.add(process)
+            code = process.wait()
+            self._processes.discard(process)
+            if suffix:
+                output.write(readable(printed).encode(errors="replace"))
+        return code
+
+
+def _reports_of(part: Part, folder: Path) -> list[Path]:
+    found = [path for suffix in ("xml", "go", "cargo") for path in folder.glob(f"*.{suffix}")]
+    return [*found, *(ROOT.glob(part.other_reports) if part.other_reports else [])]
 
 
 def fits(part: Part, running: Sequence[Part]) -> bool:

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from ticketing_conformance.adapters.languages import expand, load_languages
 
-from tools.checks.runner import Part
+from tools.checks.runner import REPORTS, Part
 from tools.environments import ROOT
 from tools.released import COMMITS, folder_of
 
-TASKS = ("tests", "slow", "lint", "packages", "api")
+TASKS = ("tests", "slow", "fuzz", "lint", "packages", "api")
 
 
 def task_parts(task: str, root: Path = ROOT) -> Iterator[Part]:
@@ -22,6 +22,7 @@ def task_parts(task: str, root: Path = ROOT) -> Iterator[Part]:
     for path in sorted([*root.glob("*/tasks.toml"), *root.glob("clients/*/tasks.toml")]):
         tasks = tomllib.loads(path.read_text(encoding="utf-8"))
         language = tasks.pop("language", "")
+        reports = tasks.pop("reports", "")
         if unknown := sorted(set(tasks) - set(TASKS)):
             raise SystemExit(f"{path}: a task must be one of {', '.join(TASKS)} (got {unknown})")
         if task not in tasks:
@@ -29,12 +30,15 @@ def task_parts(task: str, root: Path = ROOT) -> Iterator[Part]:
         commands = [expand(each) for command in tasks[task] for each in _per_release(command)]
         if any("{released}" in word for command in tasks[task] for word in command):
             commands.insert(0, [sys.executable, "-m", "tools.released"])
+        variables = load_languages()[language].environment if language else {}
+        has_tests = task in ("tests", "slow")
         yield Part(
             f"{task}/{language or path.parent.name}",
             commands,
-            load_languages()[language].environment if language else {},
+            {**variables, "TEST_REPORTS": REPORTS} if has_tests else variables,
             builds=frozenset([language] if language else []),
-            has_tests=task == "tests",
+            has_tests=has_tests,
+            other_reports=reports if has_tests else "",
             missing=missing_toolchain(language) if language else "",
         )
 

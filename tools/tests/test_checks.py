@@ -1,58 +1,123 @@
 """Tests how parts are read, run, counted and shared out."""
 
+import json
+import re
+import shutil
 import sys
+import tomllib
 from collections import Counter
 
 import pytest
 
-from tools.checks.__main__ import CI_SHARES, is_named
-from tools.checks.counts import count
-from tools.checks.levels import Levels
-from tools.checks.runner import SLOTS, Part, Runner, fits
+from tools.checks import __main__ as checks
+from tools.checks.__main__ import is_named
+from tools.checks.levels import Levels, python
+from tools.checks.reports import count, readable
+from tools.checks.runner import REPORTS, SLOTS, Part, Runner, fits
 from tools.checks.tasks import task_parts
+from tools.environments import ROOT
+from tools.toolchains import PYTHONS
+
+PASSED = "<testcase/>"
+FAILED = "<testcase><failure/></testcase>"
+GO_EVENTS = [
+    *({"Action": action, "Test": "TestA"} for action in ("run", "pass", "pass", "fail", "skip")),
+    {"Action": "output", "Test": "TestA", "Output": "--- PASS: TestB\n"},
+    {"Action": "fail", "Package": "p"},
+]
+# Each program has two tests that pass, one that fails and one that is skipped.
+PROGRAMS = {
+    "test_it.py": """
+import pytest
+def test_a(): print("9 passed")
+def test_b(): pass
+def test_c(): assert False
+def test_d(): pytest.skip()
+""",
+    "it.rb": """
+require 'minitest/autorun'
+class It < Minitest::Test
+  def test_a = puts('9 passed')
+  def test_b = pass
+  def test_c = raise
+  def test_d = skip
+end
+""",
+}
+
+
+def reporting(cases):
+    """Return a command that writes a JUnit report."""
+    return ["sh", "-c", f"echo '<testsuite>{cases}</testsuite>' > \"$0\"", f"{REPORTS}/a.xml"]
 
 
 @pytest.mark.parametrize(
-    "output",
+    ("name", "text"),
     [
-        "5 passed, 2 failed, 1 skipped",
-        "=== 1 failed, 5 passed, 1 skipped, 40 deselected, 1 error in 3.20s ===",
-        "test result: FAILED. 5 passed; 2 failed; 1 ignored; 0 measured; 9 filtered out",
-        "# tests 8\n# pass 5\n# fail 2\n# skipped 1",
-        "--- PASS: TestA (0s)\n" * 5 + "    --- FAIL: TestB/x (0s)\n" * 2 + "--- SKIP: TestC (0s)",
-        "[INFO] Tests run: 3, Failures: 0, Errors: 0, Skipped: 0, Time elapsed: 1 s\n"
-        "[ERROR] Tests run: 8, Failures: 1, Errors: 1, Skipped: 1",
-        "8 runs, 30 assertions, 1 failures, 1 errors, 1 skips",
-        "71% tests passed, 2 tests failed out of 7\n1 skipped",
+        ("a.xml", f"<a>{PASSED * 2}<b>{FAILED}</b><testcase><skipped/></testcase></a>"),
+        ("a.go", "".join(f"{json.dumps(event)}\n" for event in GO_EVENTS)),
+        ("a.cargo", "test result: FAILED. 2 passed; 1 failed; 1 ignored; 0 measured; 9 filtered"),
     ],
 )
-def test_each_runner_is_counted(output):
-    assert count(output) == Counter(passed=5, failed=2, skipped=1)
+def test_each_kind_of_report_is_counted(name, text, tmp_path):
+    (tmp_path / name).write_text(text)
+    assert count([tmp_path / name]) == Counter(passed=2, failed=1, skipped=1)
+
+
+def test_the_log_gets_the_text_of_a_go_report(tmp_path):
+    (tmp_path / "a.go").write_text(f"no such package\n{json.dumps(GO_EVENTS[-2])}\n")
+    assert readable(tmp_path / "a.go") == "no such package\n--- PASS: TestB\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "command"),
+    [
+        ("test_it.py", python("pytest", f"--junitxml={REPORTS}/a.xml")),
+        ("it.rb", ("ruby", "-r./tools/checks/minitest_report.rb")),
+    ],
+)
+def test_a_real_runner_is_counted(name, command, tmp_path):
+    if not shutil.which(command[0]):
+        pytest.skip(f"{command[0]} is not installed")
+    (tmp_path / name).write_text(PROGRAMS[name])
+    part = Part("a", [[*command, str(tmp_path / name)]], {"TEST_REPORTS": REPORTS})
+    assert Runner(tmp_path, "level").run([part]) == 1
+    assert (tmp_path / "level.total").read_text() == "2 1 1\n"
 
 
 @pytest.mark.parametrize(
     ("part", "code", "total"),
     [
-        (Part("a", [["true"], ["true"]]), 0, "1 passed, 0 failed, 0 skipped"),
-        (Part("a", [["true"], ["false"]]), 1, "0 passed, 1 failed, 0 skipped"),
-        (Part("a", [["false"], ["echo", "3 passed"]]), 1, "0 passed, 1 failed, 0 skipped"),
-        (Part("a", [["no-such-program-at-all"]]), 1, "0 passed, 1 failed, 0 skipped"),
-        (Part("a", [["echo", "3 passed"]], has_tests=True), 0, "3 passed, 0 failed, 0 skipped"),
-        (Part("a", [["true"]], has_tests=True), 1, "0 passed, 1 failed, 0 skipped"),
-        (Part("a", [["echo", "3 passed, 1 failed"]]), 1, "3 passed, 1 failed, 0 skipped"),
-        (Part("a", [["false"]], missing="install it"), 0, "0 passed, 0 failed, 1 skipped"),
+        (Part("a", [["true"], ["echo", "3 passed"]]), 0, (1, 0, 0)),
+        (Part("a", [["true"], ["false"]]), 1, (1, 1, 0)),
+        (Part("a", [["false"], reporting(PASSED)]), 1, (1, 1, 0)),
+        (Part("a", [["no-such-program-at-all"]]), 1, (1, 1, 0)),
+        (Part("a", [reporting(PASSED * 3)], has_tests=True), 0, (4, 0, 0)),
+        (Part("a", [["echo", "3 passed"]], has_tests=True), 1, (1, 1, 0)),
+        (Part("a", [reporting(PASSED + FAILED * 2)]), 1, (2, 2, 0)),
+        (Part("a", [reporting("<cut")]), 1, (1, 1, 0)),
+        (Part("a", [["sh", "-c", "exit 77"], reporting(PASSED)]), 0, (2, 0, 1)),
+        (Part("a", [["false"]], missing="install it"), 0, (1, 0, 1)),
     ],
 )
 def test_the_exit_code_and_the_total(part, code, total, tmp_path, capsys):
-    assert Runner(tmp_path).run([part]) == code
+    assert Runner(tmp_path, "level").run([part, Part("one test", [reporting(PASSED)])]) == code
     printed = capsys.readouterr().out
-    assert printed.splitlines()[-1] == total
+    assert printed.splitlines()[-1] == "{} passed, {} failed, {} skipped".format(*total)
     assert part.missing in printed
+
+
+def test_the_reports_of_an_earlier_run_are_not_counted(tmp_path, monkeypatch):
+    monkeypatch.setattr("tools.checks.runner.ROOT", tmp_path)
+    runner = Runner(tmp_path / "logs", "level")
+    assert runner.run([Part("a", [reporting(PASSED)], has_tests=True)]) == 0
+    (tmp_path / "old.xml").write_text(PASSED)
+    assert runner.run([Part("a", [["true"]], has_tests=True, other_reports="*.xml")]) == 1
 
 
 def test_only_a_failed_part_shows_its_output(tmp_path, capsys):
     parts = [Part("good", [["echo", "chatter"]]), Part("bad", [["sh", "-c", "echo c$?use; false"]])]
-    Runner(tmp_path).run(parts)
+    Runner(tmp_path, "level").run(parts)
     printed = capsys.readouterr().out
     assert "c0use" in printed
     assert "chatter" not in printed
@@ -78,14 +143,37 @@ def test_a_package_lists_its_own_commands(tmp_path):
         list(task_parts("lint", tmp_path))
 
 
-def test_the_shares_of_ci_add_up_to_full():
-    seen = {part.name for part in Levels({}).tests()}
-    for number in range(1, CI_SHARES + 1):
-        seen |= {part.name for part in Levels({}, (number, CI_SHARES)).ci()}
-    # CI runs the first two suite by suite, and a few seeds at a time. It has no time for the rest.
-    left = {"conformance/all", "sim/seeds", "slow/installs", "slow/integrations", "slow/runbooks"}
-    left |= {f"compatibility/{name}" for name in ("clients", "server", "ticketingd")}
-    assert {part.name for part in Levels({}).full()} - seen == left
+@pytest.fixture
+def listed(monkeypatch, capsys):
+    """A function that returns the names of the parts that a command line selects."""
+    monkeypatch.setattr(checks, "table_folder", lambda profile: None)
+
+    def names(*words):
+        assert checks.main([*words, "--list"]) == 0
+        return capsys.readouterr().out.split()
+
+    return names
+
+
+def test_fuzzing_and_deliberate_bugs_have_their_own_level(listed):
+    own = set(listed("bugs"))
+    assert {"fuzz", "fuzz/c", "fuzz/go", "mutants", "sim/bugs"} <= own
+    assert not own & {*listed("tests"), *listed("ci"), *listed("full")}
+    assert listed("full", "--only=mutants") == ["mutants"]
+
+
+def test_the_shares_of_ci_add_up_to_the_slow_levels(listed):
+    seen = {name for number in (1, 2, 3) for name in listed("ci", f"--share={number}/3")}
+    assert seen | set(listed("tests")) >= {*listed("full"), *listed("bugs")}
+
+
+def test_the_exit_hook_is_tested_with_the_same_pythons_everywhere():
+    versions = [program.removeprefix("python") for program in PYTHONS]
+    manifest = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())
+    assert manifest["project"]["requires-python"] == f">={versions[0]}"
+    workflow = (ROOT / ".github/workflows/ci.yml").read_text()
+    assert json.loads(re.search(r"python: (\[.*\])", workflow)[1]) == versions
+    assert {f"exit-hook/{name}" for name in PYTHONS} <= {part.name for part in Levels({}).full()}
 
 
 def test_only_takes_a_name_or_a_word_of_it():

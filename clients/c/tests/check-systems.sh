@@ -4,12 +4,10 @@ set -eu
 cd "$(dirname "$0")/.."
 if ! "$1" -m ziglang version; then
     echo "The Python package ziglang is not installed."
-    echo "0 passed, 0 failed, 2 skipped"
-    exit
+    exit 77
 fi
 mkdir -p build
 for system in aarch64-macos x86_64-freebsd; do
     "$1" -m ziglang cc -target $system -std=gnu11 -Wall -Wextra -Werror -fexceptions -D_GNU_SOURCE -Iinclude \
         src/*.c src/*/*.c examples/quickstart.c -pthread -o build/quickstart-$system
 done
-echo "2 passed, 0 failed, 0 skipped"

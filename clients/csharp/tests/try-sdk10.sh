@@ -6,8 +6,7 @@ if [ "$(dotnet --version | cut -d. -f1)" -ge 10 ]; then
     sdk=$(command -v dotnet)
 elif ! sdk=$(command -v dotnet10); then
     echo "skipped: neither dotnet nor dotnet10 is SDK 10 or newer (./nox -s toolchains installs it)"
-    echo "0 passed, 0 failed, 1 skipped"
-    exit
+    exit 77
 fi
 
 folder=$(mktemp -d)

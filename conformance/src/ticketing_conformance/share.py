@@ -1,4 +1,4 @@
-"""Splits a long run into shares, so that CI can run a different one for each commit."""
+"""Splits a long run into shares, which can run at different times or on different machines."""
 
 from __future__ import annotations
 

@@ -5,7 +5,6 @@ root=$(dirname "$0")/../..
 "$root/build.sh" aspnetcore/tests
 if ! dotnet --list-runtimes | grep -q '^Microsoft.AspNetCore.App '; then
     echo "skipped: this SDK has no ASP.NET Core runtime (on conda-forge, it is dotnet-aspnetcore)"
-    echo "0 passed, 0 failed, 1 skipped"
-    exit
+    exit 77
 fi
 exec dotnet "$root/build/Ticketing.AspNetCore.Tests/Release/Ticketing.AspNetCore.Tests.dll" "$@"

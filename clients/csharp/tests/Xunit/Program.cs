@@ -1,9 +1,11 @@
 using System;
 using System.Collections.Generic;
 using System.Diagnostics;
+using System.IO;
 using System.Linq;
 using System.Reflection;
 using System.Threading.Tasks;
+using System.Xml.Linq;
 
 namespace Xunit
 {
@@ -21,6 +23,7 @@ namespace Xunit
                 return 0;
             }
             int passed = 0, failed = 0;
+            var report = new XElement("testsuite");
             var parts = arguments.Where(word => word != "--slow").DefaultIfEmpty("").ToArray();
             foreach (var (name, method, data) in Tests().Where(test => parts.Any(test.Name.Contains)))
             {
@@ -30,14 +33,20 @@ namespace Xunit
                 var problem = await RunAsync(method, data);
                 var result = problem == null ? "passed" : "FAILED";
                 Console.WriteLine($"{result} {name} ({watch.ElapsedMilliseconds} ms)");
+                // The arguments are left out, because XML can't hold every character.
+                var test = new XElement("testcase", new XAttribute("name", name.Split('(')[0]));
+                report.Add(test);
                 if (problem == null)
                 {
                     passed++;
                     continue;
                 }
                 Console.WriteLine(problem);
+                test.Add(new XElement("failure"));
                 failed++;
             }
+            if (Environment.GetEnvironmentVariable("TEST_REPORTS") is string folder)
+                report.Save(Path.Combine(folder, $"csharp-{Environment.ProcessId}.xml"));
             Console.WriteLine($"{passed} passed, {failed} failed, 0 skipped");
             return failed == 0 && passed > 0 ? 0 : 1;
         }
