@@ -137,17 +137,16 @@ def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> No
         site.start(machines)
 
     lose_all_data()
-    token = site.take("held")
-    lose_all_data()
-    site.take("held")
-    site.office.attempt(f"ticketing extend {token}:held")
-    eventually(lambda: any("grace_too_short" in each.log for each in machines), "a node warns")
-
     leader = site.leader()
     leader.admin("snapshot first.snap")
     stored = leader.folder / "lib/ticketing"
     eventually(lambda: any(stored.glob("snapshot-*[0-9a-f]")), "the snapshot is stored")
     leader.run("truncate --size 9 /var/lib/ticketing/snapshot-*")
-    leader.run("ticketing-admin snapshot second.snap --secret-file /etc/ticketing/admin-secret")
+    leader.admin("snapshot second.snap")
+    token = site.take("held")
+    lose_all_data()
+    site.take("held")
+    site.office.attempt(f"ticketing extend {token}:held")
+    eventually(lambda: any("grace_too_short" in each.log for each in machines), "a node warns")
     site.restore_beside(machines[2])
     reader.saw("".join(each.log for each in machines))
