@@ -139,7 +139,7 @@ def new_user(home: Path, **more: str) -> dict[str, str]:
     # Optimising takes most of a build's time. `./nox -s packages` tries the optimised programs.
     environment["CARGO_PROFILE_RELEASE_OPT_LEVEL"] = "0"
     environment["CARGO_PROFILE_RELEASE_LTO"] = "off"
-    return environment | {"HOME": str(home)} | more
+    return environment | {"HOME": str(home), "DOTNET_CLI_TELEMETRY_OPTOUT": "1"} | more
 
 
 def run(terminals: Sequence[str], folder: Path, environment: Mapping[str, str]) -> str:

@@ -152,7 +152,10 @@ def test_the_main_page_serves_and_tests(clone: Path, home: Path) -> None:
     environment = new_user(home)
     printed = run([serve, as_printed + command + quickstart.terminals[-1]], clone, environment)
     assert matches(f"I hold first-lock\nI hold it\n{quickstart.expected}", printed), printed
-    # One part shows that the tests install what they need. Every level runs the other parts.
+    # One part shows that the tests install what they need. Every level runs the other parts, and
+    # without cargo the lock table isn't built a second time.
+    folders = environment["PATH"].split(os.pathsep)
+    environment["PATH"] = os.pathsep.join(name for name in folders if ".cargo" not in name)
     tested = run([f"{tests.strip()} -- --only tests/spec"], clone, environment)
     assert re.search(r"[1-9]\d* passed, 0 failed", tested), tested
     for output in (log.read_text(), tested):
