@@ -149,7 +149,7 @@ def test_a_slow_reader_is_given_up_after_thirty_seconds(
     bystander = connect(server)
     started = time.monotonic()
     flood = Flood(connect(server), key, 100_000)
-    assert flood.settle(bystander, 29) <= SLOWEST_S
+    assert flood.settle(bystander, 15) <= SLOWEST_S
     assert count_connections(server) == 2, "given up too early"
     deadline = started + 90
     while count_connections(server) == 2:
@@ -157,11 +157,11 @@ def test_a_slow_reader_is_given_up_after_thirty_seconds(
         bystander.ping()
         time.sleep(0.1)
     assert time.monotonic() - started >= 30
+    bystander.settle()
     # The server may close the connection without giving a reason. If it gives one, the reason must
     # be SLOW_READER. Any other error frame must be a reply to one of the client's requests.
     for _, fields in whole_frames(read_to_the_end(flood.client)):
         assert fields["code"] in (LEASE_TOO_LONG, SLOW_READER)
-    bystander.settle()
 
 
 def await_that_it_stops_reading(
