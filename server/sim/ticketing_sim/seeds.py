@@ -35,6 +35,7 @@ KEPT = (
     3000009,  # a durable server's first write kept its vote and lost its first entry
     3000019,  # five nodes with slow disks split the vote until a lease ran out
     6000261,  # the simulator wiped a disk while another one had never stored an entry
+    47000425,  # the trial of slow disks left no time for a snapshot's write
 )
 """Seeds that have exposed bugs. When you add one, describe the bug in a comment."""
 PLAIN = 56

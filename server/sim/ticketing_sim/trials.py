@@ -95,8 +95,8 @@ class Trials:
             host.slow_ns = slow_ns
         term = self._leader().node.raft.term
         for _ in range(2):
-            # A request may have to wait for two earlier writes.
-            self._cycle(3 * slow_ns + SECOND)
+            # A request may have to wait for two earlier writes, and for the record of a snapshot.
+            self._cycle(4 * slow_ns + SECOND)
             self._wait(self.random.randrange(2 * slow_ns))
         if (later := self._leader().node.raft.term) != term:
             raise Broken(f"slow disks took the cluster from term {term} to term {later}")
