@@ -1,6 +1,5 @@
 /** The public client API. */
 
-import { monotonicMs } from "./clock.js";
 import {
   checkExclusive,
   type NamedKey,
@@ -271,7 +270,7 @@ export async function connect(
   try {
     await driver.call<void, void>((waiter, nowMs) => driver.core.open(waiter, nowMs), signal);
   } catch (error) {
-    driver.core.close(undefined, monotonicMs());
+    driver.core.close(undefined, driver.nowMs());
     driver.afterCall();
     await driver.socketsGone();
     throw error;

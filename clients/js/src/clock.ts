@@ -1,6 +1,8 @@
 /** The client's monotonic clock. If possible, it keeps running while the machine is suspended. */
 
 import { uptime } from "node:os";
+// Fake timers replace the global `performance`, but leases run on the server's real time.
+import { performance } from "node:perf_hooks";
 
 const CHECK_EACH_MS = 250;
 const NOTICEABLE_MS = 1000;

@@ -12,7 +12,7 @@ import { debuglog } from "node:util";
 import { onAbort } from "./aborts.js";
 import { monotonicMs } from "./clock.js";
 import { ClientCore } from "./core/core.js";
-import { NEVER } from "./core/deadlines.js";
+import { LAST_SLEEP_MS, NEVER } from "./core/deadlines.js";
 import type { Effect, LogLevel, Waiter } from "./core/effects.js";
 import type { Request } from "./core/requests.js";
 import type { CoreSettings } from "./core/settings.js";
@@ -25,6 +25,7 @@ import { collectSoon } from "./garbage.js";
 import { EventHook } from "./hook.js";
 import type { Logger, Transport } from "./options.js";
 import { readSecretAgain } from "./secrets.js";
+import { clearTimeout, setImmediate, setTimeout } from "./timers.js";
 import { TlsFiles } from "./tls.js";
 import { addressesOf, hasName, openSocket, why } from "./transport.js";
 import { CLIENT_CLOSE_TIMEOUT_MS } from "./wire/constants_gen.js";
@@ -96,7 +97,9 @@ export class Driver {
   /** The kinds of file that the client has warned about, until they are usable again. */
   readonly #unusable = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
+  /** When the timer should fire. All time after that is a stall. */
   #timerMs = NEVER;
+  #lastReadMs = 0;
   #callsUnderWay = 0;
   #isFlushing = false;
   #isWorking = false;
@@ -121,6 +124,17 @@ export class Driver {
     this.#hook = onEvent && new EventHook(onEvent, (text) => this.warn(text));
   }
 
+  /** Reads the clock for a call into the core, and tells the core if the timer is overdue. */
+  nowMs(): number {
+    const nowMs = monotonicMs();
+    if (nowMs > this.#timerMs) {
+      this.core.stalled(nowMs - this.#timerMs);
+      this.#timerMs = nowMs;
+    }
+    this.#lastReadMs = nowMs;
+    return nowMs;
+  }
+
   // Client operations.
 
   /**
@@ -139,7 +153,7 @@ export class Driver {
     const call = new Call<T>(this);
     let begun: R;
     try {
-      begun = begin(call, monotonicMs());
+      begun = begin(call, this.nowMs());
     } catch (error) {
       call.cancel(error);
       return call.promise;
@@ -205,12 +219,15 @@ export class Driver {
    */
   #step(tell: (nowMs: number) => void): void {
     try {
-      tell(monotonicMs());
+      tell(this.nowMs());
+      if (this.core.effects.length > 0) this.#carryOut();
+      // A ping or a renewal must not wait behind the next blocking step of the program.
+      if (this.core.hasOutput) this.#write();
       this.afterCall();
     } catch (error) {
       const because = `the client stopped after an unexpected error: ${error}`;
       this.warn(because);
-      this.core.crash(because, monotonicMs());
+      this.core.crash(because, this.nowMs());
       this.afterCall();
     }
   }
@@ -220,25 +237,25 @@ export class Driver {
    * created on the server.
    */
   abandon(request: Request): void {
-    this.core.abandon(request, monotonicMs());
+    this.core.abandon(request, this.nowMs());
     this.afterCall();
   }
 
   /** Releases a ticket without waiting for the result. */
   releaseUnattended(ticket: HeldTicket): void {
-    this.core.release(ticket, undefined, monotonicMs());
+    this.core.release(ticket, undefined, this.nowMs());
     this.afterCall();
   }
 
   /** Stops renewing a ticket that the program no longer references. */
   forget(ticket: HeldTicket): void {
-    this.core.forget(ticket, monotonicMs());
+    this.core.forget(ticket, this.nowMs());
     this.afterCall();
   }
 
   /** Closes a garbage-collected client without waiting for the result. */
   closeUnattended(): void {
-    this.core.close(undefined, monotonicMs());
+    this.core.close(undefined, this.nowMs());
     this.afterCall();
   }
 
@@ -321,17 +338,23 @@ export class Driver {
   #arm(): void {
     const dueMs = this.core.nextDeadlineMs();
     if (dueMs === NEVER || this.#isOver) return;
-    if (this.#timer !== undefined && this.#timerMs <= dueMs) return;
+    // A stall shows only from the time at which the timer should fire. Waking halfway to a timeout
+    // therefore leaves the server at least half of its remaining time after any stall.
+    const leftMs = Math.max(0, dueMs - this.#lastReadMs);
+    const sleepMs = leftMs > LAST_SLEEP_MS ? Math.min(leftMs / 2, LONGEST_SLEEP_MS) : leftMs;
+    if (this.#timerMs <= this.#lastReadMs + sleepMs + 1) return;
     clearTimeout(this.#timer);
-    const delayMs = Math.min(Math.max(0, dueMs - monotonicMs()), LONGEST_SLEEP_MS);
-    this.#timerMs = dueMs;
-    this.#timer = setTimeout(this.#onTimer, Math.ceil(delayMs));
+    this.#timerMs = this.#lastReadMs + sleepMs;
+    this.#timer = setTimeout(this.#onTimer, Math.max(0, Math.ceil(this.#timerMs - monotonicMs())));
     if (this.#callsUnderWay === 0) this.#timer.unref();
   }
 
   readonly #onTimer = (): void => {
-    this.#timer = undefined;
-    this.#step((nowMs) => this.core.onTime(nowMs));
+    this.#step((nowMs) => {
+      this.#timer = undefined;
+      this.#timerMs = NEVER;
+      this.core.onTime(nowMs);
+    });
   };
 
   #flushSoon(): void {
@@ -341,22 +364,27 @@ export class Driver {
 
   readonly #flush = (): void => {
     this.#isFlushing = false;
+    this.#write();
+    if (this.core.nextDeadlineMs() <= this.#lastReadMs) this.#step((ms) => this.core.onTime(ms));
+  };
+
+  #write(): void {
     const wire = this.#wires.get(this.core.serial);
     // Skip the write if the connection is not writable. The output is flushed when the connection
     // opens or its write buffer drains.
     if (wire === undefined || !wire.open || wire.full) return;
-    const frames = this.core.takeOutput(monotonicMs());
+    const frames = this.core.takeOutput(this.nowMs());
     if (frames.length === 0) return;
     const batch = frames.length === 1 ? frames[0] : Buffer.concat(frames);
     wire.full = !wire.socket.write(batch);
     this.#arm();
-  };
+  }
 
   // Connection management.
 
   #resolve(serial: number, host: string): void {
     const { core } = this;
-    core.resolving(serial, monotonicMs());
+    core.resolving(serial, this.nowMs());
     addressesOf(host).then(
       (addresses) => this.#step((nowMs) => core.resolved(serial, addresses, nowMs)),
       (error) => this.#step((nowMs) => core.disconnected(serial, why(error, host), nowMs, error)),
@@ -389,7 +417,7 @@ export class Driver {
       socket = openSocket(endpoint, address, this.transport, () => this.#wireMade(wire));
     } catch (error) {
       // Node rejected the secureContext.
-      this.core.disconnected(serial, (error as Error).message, monotonicMs(), error);
+      this.core.disconnected(serial, (error as Error).message, this.nowMs(), error);
       return;
     }
     const isTls = this.transport.tls !== undefined && !endpoint.path;
@@ -430,6 +458,9 @@ export class Driver {
   #wireReceived(wire: Wire, data: Buffer): void {
     if (!wire.open) return;
     wire.heard = true;
+    // The program's next request needs this flush anyway. If the program blocks instead, and yields
+    // with setImmediate, no timer fires before its second step, but the flush comes first.
+    if (!this.#isFlushing) this.#flushSoon();
     this.#step((nowMs) => this.core.receive(wire.serial, data, nowMs));
   }
 

@@ -3,6 +3,8 @@
  * references.
  */
 
+import { performance } from "node:perf_hooks";
+
 // V8 starts a collection once external memory has grown by 64 MiB since the last one.
 const PRESSURE_BYTES = 72 * 2 ** 20;
 const LEAST_PAUSE_MS = 10_000;

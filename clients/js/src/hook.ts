@@ -1,6 +1,8 @@
 /** Calls the program's event hook, and protects the client from hooks that throw or run slowly. */
 
+import { performance } from "node:perf_hooks";
 import type { TicketingEvent } from "./events.js";
+import { setImmediate } from "./timers.js";
 
 /** The time budget for delivering events in one event loop iteration. */
 const TURN_MS = 5;

@@ -179,7 +179,7 @@ export class Ticket implements TicketLike {
    */
   handOver(): string {
     try {
-      return this.#driver.core.handOver(this.#held, monotonicMs());
+      return this.#driver.core.handOver(this.#held, this.#driver.nowMs());
     } finally {
       this.#driver.afterCall();
     }

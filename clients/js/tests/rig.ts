@@ -143,6 +143,13 @@ export class Rig {
     this.now += ms;
   }
 
+  /** Advances the clock while the client can't run, and then fires its late timer. */
+  stall(ms: number): void {
+    this.jump(ms);
+    this.core.stalled(ms);
+    this.pass(0);
+  }
+
   /** Drains the core's pending output and returns it as bytes. */
   output(): Buffer {
     return Buffer.concat(this.core.takeOutput(this.now));

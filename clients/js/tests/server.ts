@@ -15,6 +15,11 @@ export const LONG_MS = 600 * UNIT_MS;
 
 export const QUIET = { debug: () => {}, info: () => {}, warn: () => {} };
 
+/** Blocks the event loop without using the CPU. */
+export function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
 /** Sets environment variables until the end of a `using` block. */
 export function variables(values: Record<string, string>): Disposable {
   Object.assign(process.env, values);

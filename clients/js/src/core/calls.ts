@@ -96,7 +96,7 @@ export class Calls {
     if (waitMs !== WAIT_MS_FOREVER) request.boundMs = calledMs + waitMs;
     // A backlog is what a semaphore is for.
     if (!isSemaphore) request.warnMs = calledMs + CLIENT_WAIT_WARNING_MS;
-    this.deadlines.set(request, Math.min(request.boundMs, request.warnMs));
+    this.deadlines.setTimeout(request, Math.min(request.boundMs, request.warnMs));
   }
 
   /**
@@ -143,6 +143,6 @@ export class Calls {
 
   #setReplyBound(request: Request): void {
     request.boundMs = request.calledMs + this.settings.replyTimeoutMs;
-    this.deadlines.set(request, request.boundMs);
+    this.deadlines.setTimeout(request, request.boundMs);
   }
 }

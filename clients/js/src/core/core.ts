@@ -117,6 +117,11 @@ export class ClientCore {
     return this.#deadlines.next();
   }
 
+  /** Reports time in which the client couldn't run. Timeouts leave it out, but leases count it. */
+  stalled(ms: number): void {
+    this.#deadlines.stalledMs += ms;
+  }
+
   /** Handles all deadlines that have expired by `nowMs`, earliest first. */
   onTime(nowMs: number): void {
     for (;;) {

@@ -3,13 +3,20 @@
 /** A deadline that is never reached. */
 export const NEVER = Number.POSITIVE_INFINITY;
 
+/** The driver sleeps right up to a deadline that is this close, so a stall may hide this much. */
+export const LAST_SLEEP_MS = 125;
+
 /** An object with a deadline, which may be `NEVER`. */
 export interface Timed {
   dueMs: number;
+  /** Called when a stall has moved the object's timeout by `ms`. */
+  postponed?(ms: number): void;
 }
 
 interface Entry {
   readonly dueMs: number;
+  /** For a timeout, the total of all stalls when it was set. `NEVER` for any other deadline. */
+  readonly stalledMs: number;
   readonly order: number;
   readonly timed: Timed;
 }
@@ -19,18 +26,29 @@ interface Entry {
  * the heap but is ignored.
  */
 export class Deadlines {
+  /** The total time in which the client couldn't run. */
+  stalledMs = 0;
   #heap: Entry[] = [];
   #pushed = 0;
   #live = 0;
 
   /** Sets the deadline of `timed`, replacing any previous one. `NEVER` clears it. */
   set(timed: Timed, dueMs: number): void {
+    this.#push(timed, dueMs, NEVER);
+  }
+
+  /** Like `set`, for a deadline that waits for the server. Every later stall postpones it. */
+  setTimeout(timed: Timed, dueMs: number): void {
+    this.#push(timed, dueMs, this.stalledMs);
+  }
+
+  #push(timed: Timed, dueMs: number, stalledMs: number): void {
     if (timed.dueMs !== NEVER) this.#live -= 1;
     timed.dueMs = dueMs;
     if (dueMs === NEVER) return;
     this.#live += 1;
     this.#pushed += 1;
-    this.#heap.push({ dueMs, order: this.#pushed, timed });
+    this.#heap.push({ dueMs, stalledMs, order: this.#pushed, timed });
     this.#rise(this.#heap.length - 1);
     if (this.#heap.length > 4 * this.#live + 256) this.#forgetVoidEntries();
   }
@@ -47,11 +65,19 @@ export class Deadlines {
    * before `nowMs`.
    */
   popDue(nowMs: number): Timed | undefined {
-    if (this.next() > nowMs || this.#heap.length === 0) return undefined;
-    const { timed } = this.#pop();
-    timed.dueMs = NEVER;
-    this.#live -= 1;
-    return timed;
+    while (this.next() <= nowMs && this.#heap.length > 0) {
+      const { timed, dueMs, stalledMs } = this.#pop();
+      this.set(timed, NEVER);
+      if (stalledMs >= this.stalledMs) return timed;
+      const lostMs = this.stalledMs - stalledMs;
+      // A timeout that is over even so waits a little longer, so that the socket is read. That wait
+      // is not postponed again, or it would never end in a program that is always busy.
+      const readMs = nowMs + Math.min(Math.ceil(lostMs), LAST_SLEEP_MS);
+      if (dueMs + lostMs > readMs) this.setTimeout(timed, dueMs + lostMs);
+      else this.set(timed, readMs);
+      timed.postponed?.(lostMs);
+    }
+    return undefined;
   }
 
   /**

@@ -123,7 +123,7 @@ export class Ending {
       request.warnMs = NEVER;
     }
     if (nowMs < request.boundMs) {
-      this.deadlines.set(request, Math.min(request.boundMs, request.warnMs));
+      this.deadlines.setTimeout(request, Math.min(request.boundMs, request.warnMs));
     } else if (request.op === OP_RELEASE && request.ticket !== undefined) {
       const { ticket } = request;
       this.effects.log(
@@ -138,7 +138,7 @@ export class Ending {
       const text = `no answer within ${seconds} s (${where})`;
       this.giveUp(request, new ReplyTimeoutError(text, { cause }), nowMs);
     } else if (!this.endWaitIfOver(request, nowMs)) {
-      this.deadlines.set(request, request.boundMs + CLIENT_WAIT_OVERRUN_MS);
+      this.deadlines.setTimeout(request, request.boundMs + CLIENT_WAIT_OVERRUN_MS);
     }
   }
 
@@ -201,7 +201,7 @@ export class Ending {
     this.closedBecause = "the client is closed";
     this.isClosing = true;
     this.#writeOff(nowMs);
-    this.deadlines.set(this, nowMs + CLIENT_CLOSE_TIMEOUT_MS);
+    this.deadlines.setTimeout(this, nowMs + CLIENT_CLOSE_TIMEOUT_MS);
     this.finishCloseIfAnswered(nowMs);
     if (this.isClosing) this.link.hurry(nowMs);
   }

@@ -48,10 +48,14 @@ export class Extending {
     const request = new Request(OP_EXTEND, waiter, nowMs);
     request.ticket = ticket;
     request.leaseMs = leaseMs;
+    request.boundMs = nowMs + this.settings.replyTimeoutMs;
     const error = this.#notUsable(ticket, nowMs);
     if (error !== undefined) this.requests.settle(request, undefined, error);
-    else if (ticket.extending !== undefined) ticket.deferred.push(request);
-    else this.#issueExtend(ticket, request, nowMs);
+    else if (ticket.extending === undefined) this.#issueExtend(ticket, request, nowMs);
+    else {
+      request.deferredAtStallMs = this.deadlines.stalledMs;
+      ticket.deferred.push(request);
+    }
     return request;
   }
 
@@ -89,15 +93,15 @@ export class Extending {
     request.ticket = ticket;
     request.leaseMs = leaseMs;
     request.purpose = purpose;
+    request.boundMs = nowMs + this.settings.replyTimeoutMs;
     this.#issueExtend(ticket, request, nowMs);
   }
 
   #issueExtend(ticket: HeldTicket, request: Request, nowMs: number): void {
     request.id = this.requests.takeId();
     request.frame = extendFrame(request.id, ticket.token, request.leaseMs, ticket.keys[0]);
-    request.boundMs = request.calledMs + this.settings.replyTimeoutMs;
     ticket.extending = request;
-    this.deadlines.set(request, request.boundMs);
+    this.deadlines.setTimeout(request, request.boundMs);
     this.requests.issue(request, nowMs);
   }
 
@@ -174,8 +178,9 @@ export class Extending {
       const request = ticket.deferred.shift();
       if (request === undefined) break;
       if (request.settled) continue;
+      request.postponed(this.deadlines.stalledMs - request.deferredAtStallMs);
       let error = this.#notUsable(ticket, nowMs);
-      if (error === undefined && nowMs >= request.calledMs + this.settings.replyTimeoutMs) {
+      if (error === undefined && nowMs >= request.boundMs) {
         error = new ReplyTimeoutError("an earlier extend was not answered in time");
       }
       if (error !== undefined) this.requests.settle(request, undefined, error);

@@ -62,6 +62,8 @@ export class Link {
   readonly #handshake: Handshake;
   #attempt: Attempt;
   #connectMs = 0;
+  /** The total of all stalls when this attempt began. */
+  #stalledMs = 0;
   #isExtraRoundNext = false;
   #reader = new ReplyReader();
   /** The latest welcome that the link has accepted. */
@@ -192,7 +194,7 @@ export class Link {
     this.#scoutOf(serial)?.resolving(nowMs);
     if (serial !== this.serial || this.state !== "connecting") return;
     this.state = "resolving";
-    this.deadlines.set(this, nowMs + CLIENT_RESOLVE_TIMEOUT_MS);
+    this.deadlines.setTimeout(this, nowMs + CLIENT_RESOLVE_TIMEOUT_MS);
   }
 
   /** Tries the addresses of the host name, one after the other. */
@@ -302,6 +304,7 @@ export class Link {
     this.serial = this.#nextSerial();
     this.#fallback = fallback;
     this.#attempt = attempt;
+    this.#stalledMs = this.deadlines.stalledMs;
     this.state = "connecting";
     this.outbox.items.length = 0;
     this.#reader = new ReplyReader();
@@ -310,7 +313,7 @@ export class Link {
     this.#connectMs = this.#rounds.hasAlternatives(attempt)
       ? CLIENT_CONNECT_TIMEOUT_SEVERAL_MS
       : CLIENT_CONNECT_TIMEOUT_MS;
-    this.deadlines.set(this, nowMs + this.#connectMs);
+    this.deadlines.setTimeout(this, nowMs + this.#connectMs);
     this.effects.push({ kind: "connect", serial: this.serial, ...attempt });
   }
 
@@ -337,6 +340,9 @@ export class Link {
     this.deadlines.set(this, NEVER);
     if (!wasReady) {
       this.#rounds.failed(this.#attempt, error);
+      // The server doesn't wait long for a hello, so a stall may have caused this failure.
+      const stalledMs = this.deadlines.stalledMs - this.#stalledMs;
+      if (stalledMs > CLIENT_HANDSHAKE_TIMEOUT_MS / 2) this.#rounds.excuse(this.#attempt);
       const served = error instanceof AuthError ? this.#servedSecret : undefined;
       if (!served || Buffer.compare(served, this.#handshake.secret) === 0)
         return this.#tryNext(nowMs);
@@ -360,7 +366,7 @@ export class Link {
     if (greeting === undefined) return;
     this.outbox.items.push(this.#handshake.hello(greeting, this.#fallback ?? this.secret));
     this.state = "hello sent";
-    this.deadlines.set(this, nowMs + CLIENT_HANDSHAKE_TIMEOUT_MS);
+    this.deadlines.setTimeout(this, nowMs + CLIENT_HANDSHAKE_TIMEOUT_MS);
   }
 
   #connectionReply(reply: Reply, nowMs: number): News {
@@ -383,7 +389,7 @@ export class Link {
       throw new Malformed("state", "a reply to a ping that was not sent");
     }
     this.#silence.pingedMs = NEVER;
-    this.#setSilenceDeadline(); // The next ping may be due before the old deadline.
+    return this.#watchSilence(nowMs); // If the program was busy, the next ping is already due.
   }
 
   #welcomed(welcome: Welcome, nowMs: number): News {
@@ -400,7 +406,7 @@ export class Link {
     }
     if (role === ROLE_UNKNOWN) {
       this.state = "leaderless";
-      this.deadlines.set(this, nowMs + CLIENT_NO_LEADER_WAIT_MS);
+      this.deadlines.setTimeout(this, nowMs + CLIENT_NO_LEADER_WAIT_MS);
       return;
     }
     if (named !== undefined) this.#rounds.leaderNamed(named, endpoint);
@@ -445,7 +451,7 @@ export class Link {
   }
 
   #watchSilence(nowMs: number): News {
-    const verdict = this.#silence.judge(nowMs, this.awaitsReply());
+    const verdict = this.#silence.judge(nowMs, this.awaitsReply(), this.deadlines.stalledMs);
     if (verdict === "dead") {
       const silentS = (nowMs - this.#silence.receivedMs) / 1000;
       return this.reconnect(`nothing received for ${silentS.toFixed(1)} s`, nowMs);

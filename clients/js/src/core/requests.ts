@@ -71,6 +71,8 @@ export class Request {
   /** The time at which to log a warning about a long wait. */
   warnMs = NEVER;
   hasWaitedLong = false;
+  /** For an extend request that waits behind another, the total of all stalls when it was made. */
+  deferredAtStallMs = 0;
   dueMs = NEVER;
   keys: readonly WireKey[] = [];
   shownKeys: readonly Key[] = [];
@@ -93,6 +95,12 @@ export class Request {
     public waiter: Waiter | undefined,
     readonly calledMs: number,
   ) {}
+
+  /** Moves the request's time limits past a stall. */
+  postponed(ms: number): void {
+    this.boundMs += ms;
+    this.warnMs += ms;
+  }
 }
 
 /** The table of unanswered requests, in id order. */

@@ -73,6 +73,7 @@ export class Rounds {
   #metFollower = false;
   #welcomed = false;
   #retried = false;
+  #excused = false;
 
   constructor(private readonly endpoints: readonly Endpoint[]) {}
 
@@ -116,6 +117,7 @@ export class Rounds {
     this.#tried = new Map(this.#silent);
     this.#metFollower = false;
     this.#retried = false;
+    this.#excused = false;
   }
 
   /** Returns the next attempt to make, or undefined if the round is over. */
@@ -140,6 +142,14 @@ export class Rounds {
   repeat(attempt: Attempt): void {
     this.#tried.delete(nameOf(attempt));
     this.#queue.unshift(attempt);
+  }
+
+  /** Repeats an attempt whose failure may be the client's own fault, once in each round. */
+  excuse(attempt: Attempt): void {
+    // A timeout has already allowed for the stall.
+    if (this.#excused || this.#silent.has(nameOf(attempt))) return;
+    this.#excused = true;
+    this.repeat(attempt);
   }
 
   /** Records that the client authenticated a server in this round. */

@@ -69,13 +69,13 @@ export class Scout {
     this.#attempt = attempt;
     this.#reader = new ReplyReader();
     this.handshake.begin();
-    this.deadlines.set(this, nowMs + CLIENT_CONNECT_TIMEOUT_SEVERAL_MS);
+    this.deadlines.setTimeout(this, nowMs + CLIENT_CONNECT_TIMEOUT_SEVERAL_MS);
     this.effects.push({ kind: "connect", serial: this.serial, ...attempt });
   }
 
   /** Records that the driver is looking up a host name. */
   resolving(nowMs: number): void {
-    this.deadlines.set(this, nowMs + CLIENT_RESOLVE_TIMEOUT_MS);
+    this.deadlines.setTimeout(this, nowMs + CLIENT_RESOLVE_TIMEOUT_MS);
   }
 
   /** Tries the addresses of the host name. */
@@ -108,7 +108,7 @@ export class Scout {
     }
     const hello = this.handshake.hello(greeting, this.suspect.welcome.secret);
     this.effects.push({ kind: "send", serial: this.serial, data: hello });
-    this.deadlines.set(this, nowMs + CLIENT_HANDSHAKE_TIMEOUT_MS);
+    this.deadlines.setTimeout(this, nowMs + CLIENT_HANDSHAKE_TIMEOUT_MS);
     return rest;
   }
 

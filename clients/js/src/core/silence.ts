@@ -22,6 +22,8 @@ export class Silence {
   #askedMs = NEVER;
   #dueMs: number;
   #excusedUntilMs = 0;
+  /** The total of all stalls at the last verdict. */
+  #stalledMs = 0;
   /** The beginning of the silence for which a late timer has already been allowed for. */
   #excusedSilenceMs = NEVER;
   /** The time of the welcome, if the client was served before. Scouts then wait for a first reply. */
@@ -52,11 +54,16 @@ export class Silence {
     return this.#dueMs;
   }
 
-  /** Returns what is due. `awaitsReply` says whether any request is unanswered. */
-  judge(nowMs: number, awaitsReply: boolean): Verdict {
+  /**
+   * Returns what is due. `awaitsReply` says whether any request is unanswered, and `stalledMs` is
+   * the total time in which the client couldn't run.
+   */
+  judge(nowMs: number, awaitsReply: boolean, stalledMs: number): Verdict {
+    const lateMs = Math.max(nowMs - this.#dueMs, stalledMs - this.#stalledMs);
+    this.#stalledMs = stalledMs;
     const isDead = this.#deadMs() <= nowMs;
     if (isDead || this.#scoutMs() <= nowMs) {
-      if (this.#excuses(nowMs)) return "wait";
+      if (this.#excuses(lateMs, nowMs)) return "wait";
       this.isScouting = true;
       return isDead ? "dead" : "scout";
     }
@@ -68,9 +75,8 @@ export class Silence {
   }
 
   /** Allows for a timer so late that the client was stopped, with bytes perhaps unread. */
-  #excuses(nowMs: number): boolean {
-    const isLate = this.isLeader && nowMs - this.#dueMs > this.#earlyMs;
-    if (!isLate || this.#excusedSilenceMs === this.receivedMs) return false;
+  #excuses(lateMs: number, nowMs: number): boolean {
+    if (lateMs <= this.#earlyMs || this.#excusedSilenceMs === this.receivedMs) return false;
     this.#excusedSilenceMs = this.receivedMs;
     this.#excusedUntilMs = nowMs + this.#earlyMs;
     return true;

@@ -160,7 +160,7 @@ export class TicketDesk {
     const margin = marginMs(sumMs);
     if (margin * CLIENT_LONG_WAIT_DIVISOR > ticket.leaseMs) {
       this.extending.extendByItself(ticket, nowMs);
-      this.deadlines.set(request, request.boundMs); // The caller is still waiting.
+      this.deadlines.setTimeout(request, request.boundMs); // The caller is still waiting.
       return;
     }
     ticket.expiresMs = request.queuedMs + sumMs - margin;
@@ -313,7 +313,7 @@ export class TicketDesk {
     const boundMs = Math.max(ticket.expiresMs, nowMs + CLIENT_RELEASE_BOUND_MS_MIN);
     request.boundMs = Math.min(boundMs, nowMs + this.settings.replyTimeoutMs);
     ticket.releaseRequest = request;
-    this.deadlines.set(request, request.boundMs);
+    this.deadlines.setTimeout(request, request.boundMs);
     this.requests.issue(request, nowMs);
   }
 

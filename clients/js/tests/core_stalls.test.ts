@@ -1,0 +1,82 @@
+/** Tests that the core's timeouts leave out the time in which the client couldn't run. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ERROR_HANDSHAKE_TIMEOUT, ROLE_LEADER } from "../src/wire/constants_gen.js";
+import { A, B, Rig } from "./rig.js";
+
+for (const [step, limitMs] of [
+  ["greeting", 3000],
+  ["welcome", 5000],
+] as const) {
+  test(`REQ-HOST-STALL: the wait for the ${step} goes on after a stall`, () => {
+    const rig = new Rig().open();
+    if (step === "welcome") rig.greet();
+    rig.pass(100);
+    rig.stall(2000);
+    rig.pass(limitMs - 101);
+    assert.equal(rig.opened.done, false);
+    rig.pass(1);
+    assert.match(rig.opened.error.message, new RegExp(`no ${step} within`));
+  });
+}
+
+test("REQ-HOST-STALL: a timeout that was due before a stall waits for one read", () => {
+  const rig = new Rig().ready();
+  const [answered, ignored] = [rig.ping(), rig.ping()];
+  rig.output();
+  rig.jump(10_000);
+  rig.stall(5000);
+  rig.reply("ping", { echo: answered.request.id });
+  assert.deepEqual([answered.outcome.value, ignored.outcome.done], [undefined, false]);
+  rig.stall(5000);
+  assert.equal(ignored.outcome.kind, "connection");
+});
+
+test("REQ-HOST-STALL: a stall lengthens only the timeouts that it interrupts", () => {
+  const rig = new Rig().ready();
+  const earlier = rig.acquire("a", { waitTimeoutMs: 2000 });
+  rig.stall(20_000);
+  const later = rig.acquire("b", { waitTimeoutMs: 2000 });
+  rig.pass(2999);
+  assert.deepEqual([earlier.outcome.done, later.outcome.done], [false, false]);
+  rig.pass(1);
+  assert.deepEqual([earlier.outcome.kind, later.outcome.kind], ["timeout", "timeout"]);
+});
+
+test("REQ-HOST-EXPIRED: a lease counts a stall", () => {
+  const rig = new Rig().ready();
+  const ticket = rig.hold();
+  rig.stall(10_000);
+  assert.equal(ticket.lostReason, "expired");
+});
+
+test("REQ-HOST-STALL: a server that gave up on a stalled client is tried once more", () => {
+  const rig = new Rig().open();
+  for (const isOver of [false, true]) {
+    rig.stall(6000);
+    rig.greet();
+    rig.refuse(ERROR_HANDSHAKE_TIMEOUT);
+    assert.equal(rig.opened.done, isOver);
+  }
+  assert.deepEqual(rig.connects, [`${A}`, `${A}`]);
+});
+
+test("REQ-HOST-STALL: a single server's pong is read before it counts as silent", () => {
+  const rig = new Rig().ready(5);
+  rig.pass(5000);
+  assert.deepEqual(rig.names(), ["ping"]);
+  rig.stall(10_001);
+  assert.deepEqual(rig.disconnects, []);
+});
+
+test("REQ-HOST-TURNS: a pong that is read late causes the next ping at once", () => {
+  const rig = new Rig({ endpoints: [A, B] }).open();
+  rig.greet(4, 5, 0);
+  rig.welcome({ role: ROLE_LEADER, keepaliveS: 2, leader: `${A}` });
+  rig.pass(2000);
+  assert.deepEqual(rig.names(), ["ping"]);
+  rig.stall(4000);
+  rig.reply("ping", { echo: 0 });
+  assert.deepEqual(rig.names(), ["ping"]);
+});

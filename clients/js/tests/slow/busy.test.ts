@@ -1,0 +1,103 @@
+/** Tests the client in a program that blocks its event loop, or is stopped. */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
+import { connect, createClient, ReplyTimeoutError, type TicketingEvent } from "../../src/index.js";
+import { makeCertificates } from "../certificates.js";
+import { block, LONG_MS, QUIET, Server, UNIT_MS } from "../server.js";
+
+const KEEPALIVE_MS = 1000 * Math.ceil(UNIT_MS / 100);
+const server = await Server.start(["--keepalive", `${KEEPALIVE_MS}ms`]);
+after(() => server[Symbol.asyncDispose]());
+
+for (const [how, giveTurn] of Object.entries({ setImmediate: turn, setTimeout: () => sleep(0) })) {
+  for (const keepalives of [1.25, 1.9]) {
+    test(`REQ-HOST-TURNS: steps of ${keepalives} keep-alives and ${how} lose nothing`, async () => {
+      const seen = new Set<string>();
+      const onEvent = ({ kind }: TicketingEvent) => seen.add(kind);
+      await using client = await connect(server.url, { logger: QUIET, onEvent });
+      const options = { leaseMs: 9 * KEEPALIVE_MS, autoExtend: true };
+      await client.withTicket("steps", options, async () => {
+        for (let step = 0; step * keepalives < 9; step += 1) {
+          block(keepalives * KEEPALIVE_MS);
+          await giveTurn();
+        }
+      });
+      assert.ok(!seen.has("disconnected"));
+    });
+  }
+}
+
+// After 5 s, the server has given up waiting for the hello.
+for (const busyMs of [3500, 6000]) {
+  test(`REQ-HOST-STALL: a program may block for ${busyMs} ms while it connects`, async () => {
+    const connecting = connect(server.url);
+    await new Promise((resolve) => process.nextTick(resolve));
+    block(busyMs);
+    await (await connecting).close();
+  });
+}
+
+test("REQ-HOST-STALL: a program may block before each step of a TLS handshake", async () => {
+  const file = (name: string) => join(server.folder, name);
+  makeCertificates(server.folder);
+  const files = ["--tls-cert", file("server.pem"), "--tls-key", file("server.key")];
+  await using secure = await Server.start(files);
+  // A second endpoint shortens the connect timeout to a second.
+  const url = `${secure.url},localhost:${secure.port}`;
+  const connecting = connect(url, { tls: { caFile: file("ca.pem") } });
+  for (let step = 0; step < 3; step += 1) {
+    await turn();
+    block(1100);
+  }
+  await (await connecting).close();
+});
+
+for (const isWritten of [false, true]) {
+  const when = isWritten ? "after" : "before";
+  test(`REQ-HOST-STALL: a program may block ${when} its requests are written`, async () => {
+    await using own = await Server.start();
+    const timeoutMs = 5 * UNIT_MS;
+    await using client = await connect(own.url, { replyTimeoutMs: timeoutMs });
+    const held = await client.acquire("held");
+    const calls = Promise.all([
+      client.tryAcquire("tried"),
+      client.acquire("awaited", { waitTimeoutMs: timeoutMs }),
+      client.ping(),
+      held.extend(),
+      held.extend(),
+    ]);
+    if (isWritten) await turn();
+    block(2 * timeoutMs + 1000);
+    assert.equal((await calls)[0]?.key, "tried");
+  });
+}
+
+test("REQ-HOST-STALL: a timeout still ends a call in a program that is always busy", async () => {
+  await using gone = await Server.restartable();
+  await gone.kill();
+  await using client = createClient(gone.url, { logger: QUIET, replyTimeoutMs: 500 });
+  let outcome: unknown;
+  client.ping().catch((error) => {
+    outcome = error;
+  });
+  for (let step = 0; step < 50 && outcome === undefined; step += 1) {
+    block(300);
+    await turn();
+  }
+  assert.ok(outcome instanceof ReplyTimeoutError);
+});
+
+test("REQ-HOST-EXPIRED: a ticket is lost at its expiry, although the client had no turn", async (t) => {
+  await using client = await connect(server.url, { logger: QUIET });
+  const ticket = await client.acquire("expired", { leaseMs: 10 * UNIT_MS, autoExtend: true });
+  const lost = once(ticket.signal, "abort");
+  block(10 * UNIT_MS);
+  assert.deepEqual([ticket.isLost, ticket.remainingMs, ticket.lostReason], [true, 0, "expired"]);
+  const alive = setInterval(() => {}, LONG_MS);
+  t.after(() => clearInterval(alive));
+  await lost;
+});
