@@ -18,12 +18,11 @@
 
 use crate::client;
 use crate::core::effects::lock;
-use crate::driver::Driver;
+use crate::driver::{closing_time, Driver};
 use crate::errors::{Error, Kind, Result};
 use crate::holders::Inspection;
 use crate::options::Builder;
 use crate::ticket::{self, after_body};
-use crate::wire::constants_gen::CLIENT_CLOSE_TIMEOUT_MS;
 use std::future::{Future, IntoFuture};
 use std::pin::{pin, Pin};
 use std::sync::{mpsc, Arc, Mutex};
@@ -88,11 +87,7 @@ impl std::fmt::Debug for Background {
 impl Drop for Background {
     /// Waits for pending releases, because the program may be about to exit.
     fn drop(&mut self) {
-        let deadline = Instant::now() + Duration::from_millis(u64::from(CLIENT_CLOSE_TIMEOUT_MS));
-        self.driver.enter(|inner, now_ns| inner.core.hurry(now_ns));
-        while self.driver.enter(|inner, _| inner.core.is_undoing()) && Instant::now() < deadline {
-            thread::sleep(Duration::from_millis(1));
-        }
+        self.driver.wait_for_releases(u64::MAX, closing_time());
     }
 }
 
@@ -199,6 +194,7 @@ fn run(making: impl Future<Output = Result<client::Client>>, tell: &mpsc::Sender
             }
             Ok(client) => {
                 let driver = client.keeper().driver.clone();
+                driver.enter(|inner, _| inner.has_own_thread = true);
                 let _ = tell.send(Ok(client));
                 driver.tasks_ended().await;
             }
@@ -326,7 +322,7 @@ impl Adopt {
 }
 
 /// The blocking version of [`crate::Ticket`]. If you drop the ticket, it is released in the
-/// background.
+/// background, and your thread waits up to a second for that when it ends.
 #[must_use = "a ticket that is dropped is released"]
 #[derive(Debug)]
 pub struct Ticket {
@@ -408,7 +404,16 @@ impl TicketRef {
     /// Blocks until the ticket is lost. Returns `None` if the timeout elapses first.
     #[must_use]
     pub fn wait_lost(&self, timeout: Duration) -> Option<Error> {
-        wait_until(pin!(self.handle.lost()), Instant::now().checked_add(timeout))
+        let deadline = Instant::now().checked_add(timeout);
+        loop {
+            // In a forked child, no thread announces the end of the lease.
+            let left = self.remaining();
+            let lease_end = (!left.is_zero()).then(|| Instant::now() + left);
+            let loss = wait_until(pin!(self.handle.lost()), deadline.into_iter().chain(lease_end).min());
+            if loss.is_some() || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return loss;
+            }
+        }
     }
 
     /// Like [`crate::TicketRef::release`]. Repeated calls return the same result.

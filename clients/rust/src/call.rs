@@ -83,7 +83,7 @@ impl Future for Calling {
 impl Drop for Calling {
     fn drop(&mut self) {
         let State::Waiting { call, request: Some(request) } = &self.state else { return };
-        self.keeper.driver.enter(|inner, now_ns| inner.core.abandon(*request, call.take(), now_ns));
+        self.keeper.driver.enter_to_drop(|core, now_ns| core.abandon(*request, call.take(), now_ns));
     }
 }
 

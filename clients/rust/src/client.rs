@@ -1,7 +1,7 @@
 //! The async client, built on tokio.
 
 use crate::call::{nothing, Calling, Keeper};
-use crate::core::arguments::{positive_ms, whole_ms, AcquireOptions, Sharing};
+use crate::core::arguments::{positive_ms, timeout_ms, whole_ms, AcquireOptions, Sharing};
 use crate::core::effects::Value;
 use crate::core::Command;
 use crate::errors::{Error, Result};
@@ -192,9 +192,9 @@ impl Acquire {
     }
 
     /// Sets how long to wait for the key, rounded up to whole milliseconds. If the timeout is 0,
-    /// the call does not wait. By default, there is no limit.
+    /// the call does not wait. By default, and with `Duration::MAX`, there is no limit.
     pub fn wait_timeout(mut self, wait: Duration) -> Self {
-        set(&mut self.options.wait_ms, &mut self.error, whole_ms("the wait timeout", wait));
+        set(&mut self.options.wait_ms, &mut self.error, timeout_ms("the wait timeout", wait, whole_ms));
         self
     }
 

@@ -2,6 +2,11 @@
 //! the core under a lock and never wait for the network while holding it. One task performs the
 //! I/O, and another runs the timer.
 
+mod exit;
+mod timer;
+
+pub(crate) use exit::closing_time;
+
 use crate::clock::now_ns;
 use crate::core::deadlines::NEVER;
 use crate::core::effects::{lock, Effect};
@@ -12,21 +17,17 @@ use crate::events::EventQueue;
 use crate::pump::Pump;
 use crate::testing::FakeServer;
 use crate::transport::{broken, name_to_resolve, resolve, why, Transport};
+use exit::RuntimeGuard;
 use std::future::{poll_fn, Future};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::{Arc, Mutex};
-use std::task::{ready, Poll, Waker};
-use std::thread::JoinHandle;
+use std::task::{Poll, Waker};
 use std::time::Duration;
+use timer::Timer;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, Instant};
 use tracing::subscriber::NoSubscriber;
 use tracing::{Dispatch, Level};
-
-/// The maximum time between checks of the clock. A limit is needed because timers may stop while
-/// the machine is suspended, whereas leases keep counting down.
-const LONGEST_SLEEP_NS: i64 = 1_000_000_000;
 
 /// How long the event hook keeps receiving events after the client is closed.
 const EVENTS_AFTER_CLOSE: Duration = Duration::from_secs(1);
@@ -69,9 +70,9 @@ pub(crate) struct Inner {
     runtime: Option<Handle>,
     /// The client's own connection, and a scout's.
     connections: Vec<Connection>,
-    /// When the timer task will next wake up.
-    armed_ns: i64,
-    timer: Option<Waker>,
+    /// Whether `runtime` is the client's own, and not the program's.
+    pub(crate) has_own_thread: bool,
+    timer: Timer,
     over: bool,
 }
 
@@ -123,21 +124,6 @@ impl Drop for TaskGuard {
     }
 }
 
-/// Ends the client if its runtime shuts down first.
-struct RuntimeGuard(Arc<Driver>);
-
-impl Drop for RuntimeGuard {
-    fn drop(&mut self) {
-        if self.0.enter(|inner, _| inner.core.is_undoing()) {
-            // This is how an async program ends, just after it has dropped its tickets. A runtime
-            // can't be started on a thread of another runtime.
-            let driver = self.0.clone();
-            let _ = std::thread::Builder::new().spawn(move || driver.deliver_releases()).map(JoinHandle::join);
-        }
-        self.0.enter(|inner, now_ns| inner.core.abort("the client's runtime has shut down", now_ns));
-    }
-}
-
 impl Driver {
     pub(crate) fn start(
         runtime: Handle,
@@ -146,11 +132,13 @@ impl Driver {
         events: Option<Arc<EventQueue>>,
     ) -> Arc<Self> {
         let driver = Self::new(Some(runtime.clone()), core, transport, events);
-        let guards = (RuntimeGuard(driver.clone()), TaskGuard::new(&driver));
-        let watching = driver.clone();
+        let serial = lock(&driver.inner).timer.begin(now_ns());
+        let (ending, running) = (RuntimeGuard(driver.clone()), TaskGuard::new(&driver));
         runtime.spawn(async move {
-            let _guards = guards;
-            watching.supervise(watching.clone().watch_time()).await;
+            let ending = ending;
+            ending.0.supervise(ending.0.clone().watch_time(serial)).await;
+            drop(running);
+            ending.0.tasks_ended().await; // The timer may have moved to a thread.
         });
         driver
     }
@@ -168,8 +156,8 @@ impl Driver {
             fake_server: None,
             runtime,
             connections: Vec::new(),
-            armed_ns: NEVER,
-            timer: None,
+            has_own_thread: false,
+            timer: Timer::new(),
             over: false,
         };
         let lines = EventQueue::new(Box::new(log_line));
@@ -200,7 +188,10 @@ impl Driver {
         write: impl Fn(Option<&Handle>, Level, String),
     ) -> T {
         let mut inner = lock(&self.inner);
-        let result = call(&mut inner, now_ns());
+        let entered_ns = now_ns();
+        let Inner { timer, core, .. } = &mut *inner;
+        timer.count_stall(core, entered_ns);
+        let result = call(&mut inner, entered_ns);
         if let Inner { core, fake_server: Some(server), .. } = &mut *inner {
             server.answer_all(core, now_ns());
         }
@@ -238,6 +229,7 @@ impl Driver {
                 }
                 Effect::Log(level, text) => after.log.push((level, text)),
                 Effect::Connect { serial, attempt } => {
+                    inner.timer.armed_ns = NEVER; // The timer sleeps less during an attempt.
                     inner
                         .connections
                         .extend(inner.runtime.as_ref().map(|runtime| self.connect(runtime, serial, attempt)));
@@ -271,44 +263,6 @@ impl Driver {
             })
         })
         .await;
-    }
-
-    // Deadline handling.
-
-    async fn watch_time(self: Arc<Self>) {
-        let mut timer = std::pin::pin!(sleep(Duration::ZERO));
-        poll_fn(|cx| loop {
-            let (over, wait_ns) = self.enter_from_task(|inner, now_ns| {
-                inner.core.on_time(now_ns);
-                inner.armed_ns = match inner.core.deadlines.next_ns() {
-                    NEVER => NEVER,
-                    next_ns => next_ns.min(now_ns + LONGEST_SLEEP_NS),
-                };
-                inner.timer = Some(cx.waker().clone());
-                (inner.over, inner.armed_ns.saturating_sub(now_ns))
-            });
-            if over || lock(&self.inner).over {
-                return Poll::Ready(());
-            }
-            if wait_ns > LONGEST_SLEEP_NS {
-                return Poll::Pending; // No deadline; wait to be woken.
-            }
-            let wait = Duration::from_nanos(u64::try_from(wait_ns).unwrap_or(0));
-            timer.as_mut().reset(Instant::now() + wait);
-            ready!(timer.as_mut().poll(cx));
-        })
-        .await;
-    }
-
-    /// Closes the client on a new runtime, so that its pending releases get their second.
-    fn deliver_releases(self: Arc<Self>) {
-        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
-        self.enter_from_task(|inner, now_ns| {
-            inner.runtime = Some(runtime.handle().clone());
-            inner.core.close_at_exit(now_ns);
-        });
-        runtime.block_on(self.watch_time());
-        runtime.shutdown_background();
     }
 
     /// Waits until all of this client's tasks have finished.
@@ -414,15 +368,5 @@ impl Inner {
     fn remove(&mut self, serial: u64) -> Option<Connection> {
         let at = self.connections.iter().position(|connection| connection.serial == serial)?;
         Some(self.connections.remove(at))
-    }
-
-    /// Returns the timer task's waker if the task would otherwise sleep for too long.
-    fn timer_to_wake(&mut self) -> Option<Waker> {
-        let next_ns = self.core.deadlines.next_ns();
-        if !self.over && next_ns >= self.armed_ns {
-            return None;
-        }
-        self.armed_ns = next_ns;
-        self.timer.take()
     }
 }

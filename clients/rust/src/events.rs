@@ -101,6 +101,8 @@ struct Waiting<T> {
     events: VecDeque<T>,
     /// Whether a thread is calling the hook.
     running: bool,
+    /// How often no thread could be started. The pool may still run such a task later.
+    failed_starts: u64,
     /// Whether the warning about dropped events has been logged.
     warned: bool,
     /// The deadline for delivering events, set when the client closes.
@@ -109,7 +111,7 @@ struct Waiting<T> {
 
 impl<T: Send + 'static> EventQueue<T> {
     pub(crate) fn new(hook: Hook<T>) -> Arc<Self> {
-        let waiting = Waiting { events: VecDeque::new(), running: false, warned: false, until: None };
+        let waiting = Waiting { events: VecDeque::new(), running: false, failed_starts: 0, warned: false, until: None };
         Arc::new(Self { hook, waiting: Mutex::new(waiting) })
     }
 
@@ -133,9 +135,21 @@ impl<T: Send + 'static> EventQueue<T> {
 
     /// Starts delivering events to the hook, unless a thread is already doing so.
     pub(crate) fn hand_out(self: &Arc<Self>, runtime: &Handle) {
-        if !std::mem::replace(&mut lock(&self.waiting).running, true) {
-            let events = self.clone();
-            runtime.spawn_blocking(move || while events.call_hook() {});
+        let mut waiting = lock(&self.waiting);
+        if std::mem::replace(&mut waiting.running, true) {
+            return;
+        }
+        let (events, failed_starts) = (self.clone(), waiting.failed_starts);
+        drop(waiting);
+        let task = move || {
+            if lock(&events.waiting).failed_starts == failed_starts {
+                while events.call_hook() {}
+            }
+        };
+        // Tokio panics if the system has no thread left. The events then wait for the next one.
+        if catch_unwind(AssertUnwindSafe(|| runtime.spawn_blocking(task))).is_err() {
+            let mut waiting = lock(&self.waiting);
+            (waiting.running, waiting.failed_starts) = (false, failed_starts + 1);
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::blocking;
 use crate::call::{nothing, Calling, Keeper};
 use crate::client::Client;
-use crate::core::arguments::{check_prefix, check_secret, positive_ms, whole_ms, AcquireOptions};
+use crate::core::arguments::{check_prefix, check_secret, positive_ms, timeout_ms, whole_ms, AcquireOptions};
 use crate::core::labels::{decode_name, Labels};
 use crate::core::urls::Target;
 use crate::core::{Command, Core, Settings};
@@ -132,7 +132,7 @@ impl Builder {
 
     /// Sets the default wait timeout. See [`Acquire::wait_timeout`](crate::Acquire::wait_timeout).
     pub fn wait_timeout(mut self, wait: Duration) -> Self {
-        self.defaults.wait_ms = self.keep(whole_ms("the wait timeout", wait));
+        self.defaults.wait_ms = self.keep(timeout_ms("the wait timeout", wait, whole_ms));
         self
     }
 
@@ -149,14 +149,14 @@ impl Builder {
     }
 
     /// Sets how long to keep retrying the initial connection. By default, each endpoint is tried
-    /// once.
+    /// once. `Duration::MAX` means the longest time, about 49 days.
     pub fn connect_for(mut self, duration: Duration) -> Self {
         self.connect_for = duration;
         self
     }
 
     /// Sets how long a `try_acquire`, `extend`, `release`, `adopt`, `inspect` or `ping` call waits
-    /// for a reply. Default: 10 seconds.
+    /// for a reply. Default: 10 seconds. `Duration::MAX` means the longest time, about 49 days.
     pub fn reply_timeout(mut self, timeout: Duration) -> Self {
         self.reply_timeout = timeout;
         self
@@ -284,8 +284,8 @@ impl Builder {
             fingerprint,
             key_prefix: self.key_prefix,
             defaults: self.defaults,
-            connect_for_ms: whole_ms("connect_for", self.connect_for)?,
-            reply_timeout_ms: positive_ms("the reply timeout", self.reply_timeout)?,
+            connect_for_ms: timeout_ms("connect_for", self.connect_for, whole_ms)?,
+            reply_timeout_ms: timeout_ms("the reply timeout", self.reply_timeout, positive_ms)?,
             release_on_close: self.release_on_close,
             observed: self.on_event.is_some(),
         };

@@ -101,7 +101,7 @@ impl Drop for Ticket {
             return;
         }
         let shared = &self.handle.shared;
-        shared.keeper.driver.enter(|inner, now_ns| inner.core.release_ticket(shared.grant.ticket, None, now_ns));
+        shared.keeper.driver.enter_to_drop(|core, now_ns| core.drop_ticket(shared.grant.ticket, now_ns));
     }
 }
 

@@ -59,7 +59,7 @@ fn the_fake_refuses_and_releases_like_the_real_client() {
             client.acquire([0; 129]).wait(),
             client.acquire_set((0..17).map(|at| [at])).wait(),
             client.acquire("k").lease(Duration::ZERO).wait(),
-            client.acquire("k").wait_timeout(Duration::MAX).wait(),
+            client.acquire("k").wait_timeout(Duration::from_secs(1 << 40)).wait(),
             client.adopt("k").call(),
         ];
         assert_eq!(refusals.map(|refusal| refusal.unwrap_err().kind()), [Kind::InvalidArgument; 6]);
@@ -72,4 +72,14 @@ fn the_fake_refuses_and_releases_like_the_real_client() {
         });
         assert_eq!(ends, [Some(true), Some(false), None]);
     }
+}
+
+#[test]
+fn the_longest_duration_means_no_limit() {
+    let server = Server::start();
+    let builder = blocking::Client::builder().url(&server.url).wait_timeout(Duration::MAX);
+    let client = builder.connect_for(Duration::MAX).reply_timeout(Duration::MAX).connect_blocking().unwrap();
+    client.acquire("k").wait_timeout(Duration::MAX).wait().unwrap().release().unwrap();
+    let error = client.acquire("k").lease(Duration::MAX).wait().unwrap_err();
+    assert!(error.to_string().contains("the lease must be at most"), "{error}");
 }

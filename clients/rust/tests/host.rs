@@ -49,6 +49,17 @@ fn a_full_blocking_pool_delays_no_connection() {
     connected.unwrap();
 }
 
+/// REQ-HOST-DEATH: no thread can be started for the hook, because no stack of this size fits.
+#[test]
+fn a_lack_of_threads_does_not_end_the_client() {
+    let server = Server::start();
+    let runtime = Builder::new_current_thread().enable_all().thread_stack_size(usize::MAX / 4).build().unwrap();
+    runtime.block_on(async {
+        let client = Client::builder().url(&server.url).on_event(|_| {}).connect().await.unwrap();
+        client.acquire("k").await.unwrap().release().await.unwrap();
+    });
+}
+
 /// REQ-HOST-DEATH: without tokio's I/O driver, the task that connects panics.
 #[test]
 fn the_death_of_a_task_fails_the_calls() {

@@ -45,7 +45,7 @@ impl Authority {
             self.folder.file(&format!("{name}.csr")),
             self.folder.file(&format!("{name}.ext")),
         );
-        std::fs::write(&extensions, "subjectAltName=DNS:localhost,IP:127.0.0.1\n").expect("a file");
+        std::fs::write(&extensions, "subjectAltName=DNS:localhost,DNS:lock_server,IP:127.0.0.1\n").expect("a file");
         #[rustfmt::skip]
         openssl(&[
             "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", &format!("/CN={name}"),
@@ -82,6 +82,7 @@ async fn a_private_authority_is_trusted_and_no_other() {
     refused(&server.url, Tls::new().ca_file(another.cert()), "not trusted").await;
     refused(&server.url, Tls::new().ca_file(ours.cert()).server_name("elsewhere.example"), "not trusted").await;
     use_it(&server.url, Tls::new().ca_file(ours.cert()).server_name("")).await.expect("a check of the URL's host");
+    use_it(&server.url, Tls::new().ca_file(ours.cert()).server_name("lock_server")).await.expect("an underscore");
     let plain = server.url.replace("ticketings://", "ticketing://");
     let error = Client::connect(plain).await.expect_err("a server that waits for TLS");
     assert_eq!(error.kind(), Kind::Connection);

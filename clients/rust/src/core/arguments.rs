@@ -117,6 +117,18 @@ pub(crate) fn whole_ms(name: &str, value: Duration) -> Result<u32, Error> {
     }
 }
 
+/// Converts a timeout with `convert`, unless it is `Duration::MAX`, which means "no limit".
+pub(crate) fn timeout_ms(
+    name: &str,
+    value: Duration,
+    convert: fn(&str, Duration) -> Result<u32, Error>,
+) -> Result<u32, Error> {
+    match value {
+        Duration::MAX => Ok(WAIT_MS_FOREVER),
+        _ => convert(name, value),
+    }
+}
+
 /// Converts a duration to milliseconds, and rejects 0.
 pub(crate) fn positive_ms(name: &str, value: Duration) -> Result<u32, Error> {
     match whole_ms(name, value)? {

@@ -1,7 +1,7 @@
 //! Starts API calls by validating their arguments and building their requests.
 
 use super::arguments::{parse_reference, wire_set, AcquireOptions, EXCLUSIVE};
-use super::deadlines::{Owner, NEVER};
+use super::deadlines::Owner;
 use super::effects::Call;
 use super::requests::{Purpose, Request, RequestKey, NS_PER_MS};
 use super::tickets::TicketKey;
@@ -54,7 +54,7 @@ impl Core {
         call: Call,
         now_ns: i64,
     ) -> Result<RequestKey, Error> {
-        let mut request = Request::new(OP_ACQUIRE, Some(call), now_ns);
+        let mut request = Request::new(OP_ACQUIRE, Some(call), now_ns, self.stalled_ns);
         (request.keys, request.shown_keys) = wire_set(keys, &self.settings.key_prefix)?;
         (request.lease_ms, request.wait_ms, request.auto_extend) = options.over(self.settings.defaults);
         self.check_open()?;
@@ -115,7 +115,7 @@ impl Core {
         now_ns: i64,
     ) -> Result<RequestKey, Error> {
         let (token, wire_key) = parse_reference(reference)?;
-        let mut request = Request::new(OP_EXTEND, Some(call), now_ns);
+        let mut request = Request::new(OP_EXTEND, Some(call), now_ns, self.stalled_ns);
         request.purpose = Purpose::Adopting;
         request.token = token;
         (request.lease_ms, _, request.auto_extend) = options.over(self.settings.defaults);
@@ -132,7 +132,7 @@ impl Core {
 
     /// Asks who holds a key.
     fn inspect(&mut self, key: Vec<u8>, call: Call, now_ns: i64) -> Result<RequestKey, Error> {
-        let mut request = Request::new(OP_INSPECT, Some(call), now_ns);
+        let mut request = Request::new(OP_INSPECT, Some(call), now_ns, self.stalled_ns);
         (request.keys, request.shown_keys) = wire_set(vec![key], &self.settings.key_prefix)?;
         self.check_open()?;
         request.id = self.take_id();
@@ -147,7 +147,7 @@ impl Core {
     /// Checks that the server responds.
     fn ping(&mut self, call: Call, now_ns: i64) -> Result<RequestKey, Error> {
         self.check_open()?;
-        let mut request = Request::new(OP_PING, Some(call), now_ns);
+        let mut request = Request::new(OP_PING, Some(call), now_ns, self.stalled_ns);
         request.id = self.take_id();
         request.frame = frames::ping(request.id);
         let key = self.requests.insert(request);
@@ -162,8 +162,7 @@ impl Core {
 
     /// Sets the request's alarm to fire `overrun_ns` nanoseconds after the request's deadline.
     pub(super) fn set_overrun(&mut self, key: RequestKey, overrun_ns: i64) {
-        let request = &mut self.requests[key];
-        let due_ns = if request.bound_ns == NEVER { NEVER } else { request.bound_ns + overrun_ns };
-        self.deadlines.set(&mut request.alarm, Owner::Request(key), due_ns);
+        let due_ns = self.with_stalls(key, self.requests[key].bound_ns).saturating_add(overrun_ns);
+        self.deadlines.set(&mut self.requests[key].alarm, Owner::Request(key), due_ns);
     }
 }

@@ -45,6 +45,17 @@ impl Deadlines {
         }
     }
 
+    /// Moves a deadline, if one is set.
+    pub(crate) fn postpone(&mut self, alarm: &mut Alarm, owner: Owner, by_ns: i64) {
+        self.set(alarm, owner, alarm.due_ns().saturating_add(by_ns));
+    }
+
+    /// Returns the tickets whose deadlines have passed.
+    pub(crate) fn due_tickets(&self, now_ns: i64) -> Vec<TicketKey> {
+        let due = self.owners.range(..=(now_ns, u64::MAX));
+        due.filter_map(|(_, owner)| if let Owner::Ticket(key) = owner { Some(*key) } else { None }).collect()
+    }
+
     pub(crate) fn clear(&mut self, alarm: &mut Alarm) {
         if let Some(place) = alarm.0.take() {
             self.owners.remove(&place);

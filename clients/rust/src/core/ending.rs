@@ -3,6 +3,7 @@
 use super::arguments::quoted;
 use super::deadlines::{Owner, NEVER};
 use super::effects::{Call, Effect, Outcome, Value};
+use super::link::LinkState;
 use super::requests::{Purpose, Request, RequestKey, NS_PER_MS};
 use super::tickets::{Release, State, TicketKey};
 use super::Core;
@@ -35,7 +36,7 @@ impl Core {
     /// the result that the caller never collected, if any.
     pub(crate) fn abandon(&mut self, key: RequestKey, outcome: Option<Outcome>, now_ns: i64) {
         if let Some(Ok(Value::Ticket(grant))) = outcome {
-            self.release_ticket(grant.ticket, None, now_ns);
+            self.drop_ticket(grant.ticket, now_ns);
             self.let_go(grant.ticket);
             return;
         }
@@ -137,7 +138,7 @@ impl Core {
     }
 
     pub(super) fn send_cancel(&mut self, acquire: RequestKey, now_ns: i64) {
-        let mut request = Request::new(OP_CANCEL, None, now_ns);
+        let mut request = Request::new(OP_CANCEL, None, now_ns, self.stalled_ns);
         request.id = self.take_id();
         request.acquire_id = self.requests[acquire].id;
         request.lease_ms = self.requests[acquire].lease_ms;
@@ -164,9 +165,10 @@ impl Core {
                 self.warn_of_long_wait(key, now_ns);
             }
         }
+        let bound_ns = self.with_stalls(key, self.requests[key].bound_ns);
         let request = &mut self.requests[key];
-        if now_ns < request.bound_ns {
-            let due_ns = request.bound_ns.min(request.warn_ns);
+        if now_ns < bound_ns {
+            let due_ns = bound_ns.min(request.warn_ns);
             self.deadlines.set(&mut request.alarm, Owner::Request(key), due_ns);
         } else if request.op == OP_RELEASE {
             self.release_unanswered(key, now_ns);
@@ -193,7 +195,7 @@ impl Core {
             return false;
         }
         let overrun_ns = if self.link.is_ready() { OVERRUN_NS } else { 0 };
-        if now_ns < request.bound_ns + overrun_ns {
+        if now_ns < self.with_stalls(key, request.bound_ns + overrun_ns) {
             return false;
         }
         let error = self.tell_timed_out(key, now_ns);
@@ -237,10 +239,14 @@ impl Core {
         let opening = self.opening.take();
         self.settle_call(opening, Err(closed));
         self.write_off(now_ns);
-        let due_ns = now_ns + i64::from(CLIENT_CLOSE_TIMEOUT_MS) * NS_PER_MS;
-        self.deadlines.set(&mut self.close_alarm, Owner::Close, due_ns);
+        self.limit_close(now_ns);
         self.hurry(now_ns);
         self.finish_close_if_answered(now_ns);
+    }
+
+    fn limit_close(&mut self, now_ns: i64) {
+        let due_ns = now_ns + i64::from(CLIENT_CLOSE_TIMEOUT_MS) * NS_PER_MS;
+        self.deadlines.set(&mut self.close_alarm, Owner::Close, due_ns);
     }
 
     /// Marks all tickets as lost and fails pending calls when the client closes. Then queues
@@ -284,6 +290,11 @@ impl Core {
         self.undoing > 0
     }
 
+    /// Like `is_undoing`, but ignores requests after `id`.
+    pub(crate) fn is_undoing_up_to(&self, id: u64) -> bool {
+        self.is_undoing() && self.unanswered.range(..=id).rev().any(|(_, key)| self.requests[*key].is_always_resent())
+    }
+
     /// Skips the back-off if a release or cancel request is unanswered, because the client is about
     /// to end.
     pub(crate) fn hurry(&mut self, now_ns: i64) {
@@ -293,16 +304,33 @@ impl Core {
     }
 
     /// Closes the client because its runtime is shutting down, which also ends the connection.
-    /// Tickets that are still held are lost but not released, because other threads may still be
-    /// working under them.
+    /// Tickets that are still held are lost, but are released only when they are dropped, because
+    /// other threads may still be working under them.
     pub(crate) fn close_at_exit(&mut self, now_ns: i64) {
-        self.end_tickets(LostReason::Closed, false);
-        self.close(None, now_ns);
-        if self.link.exists() {
-            let news = self.link().reconnect("the runtime is shutting down", now_ns);
-            self.dispatch(news, now_ns);
+        if self.has_ended() {
+            return;
         }
+        self.has_exited = true;
+        self.end_tickets(LostReason::Closed, self.settings.release_on_close);
+        self.close(None, now_ns);
+        self.closed = Some(Error::new(Kind::Closed, "the client's runtime has shut down"));
+        self.connect_anew("the runtime is shutting down", now_ns);
         self.hurry(now_ns);
+    }
+
+    /// Releases a ticket that the program has dropped. A runtime drops its tasks in any order, so
+    /// the client may have ended first. In that case, it closes once more to deliver the release.
+    pub(crate) fn drop_ticket(&mut self, key: TicketKey, now_ns: i64) {
+        if self.has_exited && self.has_ended() {
+            let ticket = &self.tickets[key];
+            let is_unreleased = ticket.state == State::Lost && matches!(ticket.release, Release::NotAsked);
+            if is_unreleased && !ticket.gone && now_ns < ticket.expires_ns {
+                self.is_closing = true;
+                self.link.state = LinkState::Idle;
+                self.limit_close(now_ns);
+            }
+        }
+        self.release_ticket(key, None, now_ns);
     }
 
     pub(crate) fn finish_close_if_answered(&mut self, now_ns: i64) {
@@ -314,7 +342,8 @@ impl Core {
     pub(super) fn finish_close(&mut self, now_ns: i64) {
         self.is_closing = false;
         self.deadlines.clear(&mut self.close_alarm);
-        self.end(Error::new(Kind::Closed, "the client is closed"), LostReason::Closed, now_ns);
+        let closed = self.closed.clone().unwrap_or_else(|| Error::new(Kind::Closed, "the client is closed"));
+        self.end(closed, LostReason::Closed, now_ns);
         for call in std::mem::take(&mut self.closing) {
             self.settle_call(Some(call), Ok(()));
         }

@@ -36,7 +36,7 @@ impl Core {
         call: Option<Call>,
         now_ns: i64,
     ) -> RequestKey {
-        let mut request = Request::new(OP_EXTEND, call, now_ns);
+        let mut request = Request::new(OP_EXTEND, call, now_ns, self.stalled_ns);
         request.ticket = Some(ticket);
         request.lease_ms = lease_ms;
         request.purpose = purpose;
@@ -157,7 +157,8 @@ impl Core {
             if self.requests.get(deferred).is_none_or(|request| request.settled) {
                 continue;
             }
-            let late = now_ns >= self.requests[deferred].called_ns + self.reply_timeout_ns();
+            let late =
+                now_ns >= self.with_stalls(deferred, self.requests[deferred].called_ns + self.reply_timeout_ns());
             let error = self
                 .not_usable(key, now_ns)
                 .or_else(|| late.then(|| Error::no_answer("an earlier extend was not answered in time")));

@@ -21,6 +21,7 @@ mod scout;
 mod service;
 mod silence;
 mod slab;
+mod stalls;
 pub(crate) mod tickets;
 pub(crate) mod urls;
 mod waits;
@@ -115,6 +116,10 @@ pub(crate) struct Core {
     closing: Vec<Call>,
     is_closing: bool,
     close_alarm: Alarm,
+    /// Whether the end of the runtime closed the client. Tickets may then be dropped later.
+    has_exited: bool,
+    /// The total time in which the client could not run.
+    stalled_ns: i64,
     /// The error that calls return once the client is closed.
     closed: Option<Error>,
     /// The error from the latest failed round of connection attempts, cleared when the client
@@ -146,6 +151,8 @@ impl Core {
             closing: Vec::new(),
             is_closing: false,
             close_alarm: Alarm::default(),
+            has_exited: false,
+            stalled_ns: 0,
             closed: None,
             round_failure: None,
         }
@@ -166,7 +173,7 @@ impl Core {
     }
 
     /// Returns whether the client has finished closing and will send nothing more.
-    fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.is_closed() && !self.is_closing
     }
 

@@ -53,7 +53,7 @@ impl Core {
                 self.fail_deferred(key, &error);
             }
         }
-        let mut request = Request::new(OP_RELEASE, None, now_ns);
+        let mut request = Request::new(OP_RELEASE, None, now_ns, self.stalled_ns);
         request.ticket = Some(key);
         request.lease_ms = self.tickets[key].lease_ms;
         request.id = self.take_id();

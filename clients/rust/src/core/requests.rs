@@ -48,6 +48,8 @@ pub(crate) struct Request {
     pub(crate) frame: Vec<u8>,
     pub(crate) call: Option<Call>,
     pub(crate) called_ns: i64,
+    /// The client's total of stalled time when the call was made.
+    pub(crate) stalled_before_ns: i64,
     /// A timestamp taken just before the request was last queued for sending.
     pub(crate) queued_ns: i64,
     /// The number of times the request has been written to a socket, including partial writes.
@@ -55,7 +57,7 @@ pub(crate) struct Request {
     /// The serial number of the connection that the request was last sent on. A reply is valid only
     /// on that connection.
     pub(crate) sent_serial: u64,
-    /// The deadline after which the client gives up on the request.
+    /// The deadline after which the client gives up on the request, not counting stalls.
     pub(crate) bound_ns: i64,
     /// When to log a warning about a long wait.
     pub(crate) warn_ns: i64,
@@ -74,7 +76,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn new(op: u8, call: Option<Call>, now_ns: i64) -> Self {
+    pub(crate) fn new(op: u8, call: Option<Call>, now_ns: i64, stalled_before_ns: i64) -> Self {
         let no_keys: Arc<[Vec<u8>]> = Arc::default();
         Self {
             alarm: Alarm::default(),
@@ -86,6 +88,7 @@ impl Request {
             frame: Vec::new(),
             call,
             called_ns: now_ns,
+            stalled_before_ns,
             queued_ns: now_ns,
             sendings: 0,
             sent_serial: 0,
@@ -119,6 +122,10 @@ impl Core {
     /// Allocates the next request id. The counter is not reset when the client reconnects.
     pub(crate) fn take_id(&mut self) -> u64 {
         self.last_id += 1;
+        self.last_id
+    }
+
+    pub(crate) fn last_id(&self) -> u64 {
         self.last_id
     }
 

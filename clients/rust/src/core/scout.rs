@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 pub(super) struct Scout {
     /// The serial number of the scout's connection, if it has one.
     pub(super) serial: Option<u64>,
-    alarm: Alarm,
+    pub(super) alarm: Alarm,
     rounds: Rounds,
     handshake: Handshake,
     /// The bytes received after the greeting.

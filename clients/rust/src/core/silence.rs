@@ -33,6 +33,8 @@ pub(super) struct Silence {
     excused_until_ns: i64,
     /// The beginning of the silence for which a late timer has already been allowed for.
     excused_silence_ns: Option<i64>,
+    /// The beginning of a silence, and for how much of it the client could not run.
+    stall: (i64, i64),
 }
 
 impl Silence {
@@ -49,6 +51,21 @@ impl Silence {
             self.asked_ns = Some(now_ns);
         }
         self.is_leader && before.is_none()
+    }
+
+    /// Takes time in which the client could not run out of the server's silence.
+    pub(super) fn stalled(&mut self, lost_ns: i64) {
+        self.stall = (self.received_ns, self.stalled_ns() + lost_ns);
+        self.pinged_ns = self.pinged_ns.map(|pinged_ns| pinged_ns + lost_ns);
+    }
+
+    fn stalled_ns(&self) -> i64 {
+        let (since_ns, lost_ns) = self.stall;
+        if since_ns == self.received_ns {
+            lost_ns
+        } else {
+            0
+        }
     }
 
     /// Returns when to call `judge`. Received bytes only postpone that time, so they need no timer.
@@ -101,7 +118,7 @@ impl Silence {
     }
 
     fn dead_ns(&self) -> i64 {
-        self.received_ns + i64::from(SILENCE_KEEPALIVES) * self.keepalive_ns
+        self.received_ns + self.stalled_ns() + i64::from(SILENCE_KEEPALIVES) * self.keepalive_ns
     }
 
     fn ping_ns(&self) -> i64 {

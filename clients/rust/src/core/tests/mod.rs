@@ -5,6 +5,7 @@ mod hostile;
 mod leaving;
 mod scouting;
 mod sharing;
+mod stalls;
 mod tickets;
 
 use super::arguments::{AcquireOptions, EXCLUSIVE};

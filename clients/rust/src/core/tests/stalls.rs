@@ -1,0 +1,75 @@
+//! Tests a client that could not run for a while.
+
+use super::*;
+use crate::wire::constants_gen::WAIT_MS_TRY;
+use std::time::{Duration, Instant};
+
+impl Rig {
+    fn stall(&mut self, ms: i64) {
+        self.now += ms * NS_PER_MS;
+        self.enter(|core, _| core.stalled(ms * NS_PER_MS));
+        self.enter(Core::on_time);
+    }
+}
+
+/// REQ-HOST-STALL
+#[test]
+fn the_greeting_keeps_the_time_that_it_had_left() {
+    let mut rig = Rig::new(vec![host("a")]);
+    rig.pass(1_000);
+    rig.stall(60_000);
+    rig.pass(1_999);
+    assert!(rig.disconnects.is_empty());
+    rig.pass(1);
+    assert!(matches!(rig.outcomes.pop_front(), Some((_, Err(error))) if error.to_string().contains("no greeting")));
+}
+
+/// REQ-HOST-STALL
+#[test]
+fn a_reply_keeps_the_time_that_it_had_left_and_a_later_call_gets_no_more() {
+    let mut rig = Rig::ready();
+    let before = rig.acquire("a", None, Some(WAIT_MS_TRY));
+    let waiting = rig.acquire("b", None, Some(9_000));
+    rig.stall(60_000);
+    let after = rig.acquire("c", None, Some(WAIT_MS_TRY));
+    rig.pass(9_999);
+    assert!(rig.outcomes.is_empty() && rig.disconnects.is_empty());
+    rig.pass(1);
+    let kinds = [before, waiting, after].map(|call| rig.failed(&call).kind());
+    assert_eq!(kinds, [Kind::Connection, Kind::Timeout, Kind::Connection]);
+}
+
+/// REQ-HOST-STALL
+#[test]
+fn after_a_stall_the_client_pings_at_once_and_then_judges_the_silence() {
+    let mut rig = Rig::ready();
+    rig.stall(60_000);
+    assert_eq!(rig.written().len(), 1);
+    rig.pass(14_999);
+    assert!(rig.disconnects.is_empty());
+    rig.pass(1);
+    assert_eq!(rig.disconnects.len(), 1);
+}
+
+/// REQ-HOST-EXPIRED
+#[test]
+fn a_lease_counts_a_stall() {
+    let (mut rig, _) = Rig::hold(Some(5_000));
+    rig.stall(5_000);
+    assert_eq!(rig.events.last(), Some(&"lost"));
+}
+
+/// REQ-HOST-EXPIRED: a fake client has no timer, like a client in a forked child.
+#[test]
+fn wait_lost_sees_the_end_of_the_lease_without_a_timer() {
+    let fake = crate::FakeClient::new();
+    let ticket = fake.blocking().acquire("k").wait().unwrap();
+    fake.client().keeper().driver.enter(|inner, now_ns| {
+        let key = inner.core.held[&ticket.token()];
+        inner.core.tickets[key].expires_ns = now_ns + 20 * NS_PER_MS;
+    });
+    let (began, timeout) = (Instant::now(), Duration::from_secs(60));
+    let error = ticket.wait_lost(timeout).expect("a loss");
+    assert!(began.elapsed() < timeout);
+    assert_eq!(error.lost_reason(), Some(LostReason::Expired));
+}

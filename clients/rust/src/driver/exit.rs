@@ -1,0 +1,99 @@
+//! Delivers the releases of dropped tickets when a runtime, a thread or the program ends.
+
+use super::{Driver, Inner};
+use crate::core::Core;
+use crate::wire::constants_gen::CLIENT_CLOSE_TIMEOUT_MS;
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// Ends the client if its runtime shuts down first.
+pub(super) struct RuntimeGuard(pub(super) Arc<Driver>);
+
+impl Drop for RuntimeGuard {
+    fn drop(&mut self) {
+        // This is how an async program ends, just after it has dropped its tickets.
+        self.0.enter(|inner, now_ns| {
+            inner.core.close_at_exit(now_ns);
+            if !inner.has_own_thread {
+                self.0.go_on_closing(inner, now_ns);
+            }
+        });
+        self.0.wait_for_releases(u64::MAX, closing_time());
+    }
+}
+
+/// The releases that a thread has queued. Their destructor is the only exit hook in safe Rust.
+struct Dropped {
+    process: u32,
+    /// Each client, with the id of the thread's latest release.
+    clients: Vec<(Weak<Driver>, u64)>,
+}
+
+thread_local! {
+    static DROPPED: RefCell<Dropped> = RefCell::new(Dropped { process: std::process::id(), clients: Vec::new() });
+}
+
+impl Dropped {
+    fn add(&mut self, driver: &Arc<Driver>, id: u64) {
+        if let Some((_, latest)) = self.clients.iter_mut().find(|(known, _)| known.as_ptr() == Arc::as_ptr(driver)) {
+            *latest = id;
+        } else {
+            self.clients.retain(|(known, _)| known.strong_count() > 0);
+            self.clients.push((Arc::downgrade(driver), id));
+        }
+    }
+}
+
+impl Drop for Dropped {
+    fn drop(&mut self) {
+        if self.process != std::process::id() {
+            return; // A forked child lacks the clients' threads.
+        }
+        let deadline = closing_time();
+        for (driver, id) in &self.clients {
+            driver.upgrade().inspect(|driver| driver.wait_for_releases(*id, deadline));
+        }
+    }
+}
+
+/// Returns the deadline for a wait for releases that begins now.
+pub(crate) fn closing_time() -> Instant {
+    Instant::now() + Duration::from_millis(u64::from(CLIENT_CLOSE_TIMEOUT_MS))
+}
+
+impl Driver {
+    /// Like `enter`, for dropping a ticket or a call. If no runtime will wait for the release, this
+    /// thread does so when it ends.
+    pub(crate) fn enter_to_drop(self: &Arc<Self>, call: impl FnOnce(&mut Core, i64)) {
+        let pending = self.enter(|inner, now_ns| {
+            call(&mut inner.core, now_ns);
+            if inner.over {
+                self.go_on_closing(inner, now_ns);
+            }
+            (inner.has_own_thread && inner.core.is_undoing()).then(|| inner.core.last_id())
+        });
+        let Some(id) = pending else { return };
+        if DROPPED.try_with(|dropped| dropped.borrow_mut().add(self, id)).is_err() {
+            self.wait_for_releases(id, closing_time()); // The thread is ending already.
+        }
+    }
+
+    /// Gives a client without a runtime a thread, if it has releases to deliver.
+    fn go_on_closing(self: &Arc<Self>, inner: &mut Inner, now_ns: i64) {
+        if !inner.core.has_ended() && self.start_thread(inner, now_ns).is_err() {
+            inner.core.abort("the client's runtime has shut down", now_ns);
+        }
+    }
+
+    /// Blocks until the release and cancel requests up to `id` are answered, or until the deadline.
+    pub(crate) fn wait_for_releases(self: &Arc<Self>, id: u64, deadline: Instant) {
+        let is_pending = || self.enter(|inner, _| inner.core.is_undoing_up_to(id));
+        if is_pending() {
+            self.enter(|inner, now_ns| inner.core.hurry(now_ns));
+        }
+        while is_pending() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+}

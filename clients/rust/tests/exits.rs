@@ -1,0 +1,125 @@
+//! Tests programs that drop a ticket and end at once. Each test runs itself again as that program.
+
+mod support;
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::time::Duration;
+use support::{patience, units, Server};
+use ticketing::{blocking, Client};
+use tokio::runtime::Builder;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const URL_VARIABLE: &str = "TEST_EXITS_URL";
+
+/// Runs `program` on the main thread of a new process, and checks how many tickets it leaves. It
+/// does so several times, because the order in which a runtime drops its tasks varies.
+fn leaves(tickets: f64, test: &str, program: impl FnOnce(String)) {
+    if let Ok(url) = std::env::var(URL_VARIABLE) {
+        return program(url);
+    }
+    let server = Server::start();
+    for run in 1..=5 {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        let ended =
+            command.args(["--exact", test, "--test-threads=1"]).env(URL_VARIABLE, &server.url).output().unwrap();
+        let output = String::from_utf8_lossy(&ended.stdout);
+        assert!(ended.status.success() && output.contains("1 passed"), "{output}");
+        server.expect_counts(tickets * f64::from(run), 0.0);
+    }
+}
+
+fn key(name: impl std::fmt::Display) -> String {
+    format!("{}/{name}", std::process::id())
+}
+
+/// Returns the URL of a relay that delays requests, so that they arrive only if this process waits.
+fn slow_relay(url: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let relay_url = format!("ticketing://{}", listener.local_addr().unwrap());
+    let mut server = TcpStream::connect(url.trim_start_matches("ticketing://")).unwrap();
+    std::thread::spawn(move || {
+        let mut client = listener.accept().unwrap().0;
+        let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        let mut buffer = [0; 1024];
+        while let Ok(count @ 1..) = client.read(&mut buffer) {
+            std::thread::sleep(Duration::from_millis(100));
+            server.write_all(&buffer[..count]).unwrap();
+        }
+    });
+    relay_url
+}
+
+/// Ends a runtime whose tasks hold 20 tickets. One more ticket is never dropped.
+fn end_with_tasks(builder: &mut Builder, url: String) {
+    builder.enable_all().build().unwrap().block_on(async {
+        let client = Client::connect(url).await.unwrap();
+        std::mem::forget(client.acquire(key("held")).lease(HOUR).await.unwrap());
+        for number in 0..20 {
+            let ticket = client.acquire(key(number)).lease(HOUR).await.unwrap();
+            tokio::spawn(async move {
+                let _ticket = ticket;
+                std::future::pending::<()>().await;
+            });
+        }
+    });
+}
+
+/// REQ-SHUT-EXIT REQ-SHUT-EXITONLY
+#[test]
+fn tasks_on_one_thread() {
+    leaves(1.0, "tasks_on_one_thread", |url| end_with_tasks(&mut Builder::new_current_thread(), url));
+}
+
+/// REQ-SHUT-EXIT REQ-SHUT-EXITONLY
+#[test]
+fn tasks_on_workers() {
+    leaves(1.0, "tasks_on_workers", |url| end_with_tasks(Builder::new_multi_thread().worker_threads(2), url));
+}
+
+/// REQ-SHUT-EXIT REQ-SHUT-EXITLAST: the key stays locked for as long as the work goes on.
+#[test]
+fn blocking_work_that_outlives_main() {
+    leaves(0.0, "blocking_work_that_outlives_main", |url| {
+        let other = blocking::Client::connect(&url).unwrap();
+        let (tell, told) = std::sync::mpsc::channel();
+        Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap().block_on(async {
+            let ticket = Client::connect(url).await.unwrap().acquire(key("k")).lease(HOUR).await.unwrap();
+            let (begin, begun) = tokio::sync::oneshot::channel();
+            tokio::task::spawn_blocking(move || {
+                begin.send(()).unwrap();
+                std::thread::sleep(units(2));
+                tell.send(other.inspect(key("k")).unwrap().holder_count).unwrap();
+                drop(ticket);
+            });
+            begun.await.unwrap();
+        });
+        assert_eq!(told.recv_timeout(patience()), Ok(1));
+    });
+}
+
+/// REQ-SHUT-EXIT REQ-SHUT-EXITONLY
+#[test]
+fn a_blocking_client_in_a_static() {
+    static CLIENT: OnceLock<blocking::Client> = OnceLock::new();
+    leaves(1.0, "a_blocking_client_in_a_static", |url| {
+        let client = CLIENT.get_or_init(|| blocking::Client::connect(slow_relay(&url)).unwrap());
+        std::mem::forget(client.acquire(key("held")).lease(HOUR).wait().unwrap());
+        drop(client.acquire(key("k")).lease(HOUR).wait().unwrap());
+    });
+}
+
+/// REQ-SHUT-EXIT: with the server gone, the release can only use up its second.
+#[test]
+fn a_thread_that_dropped_a_ticket_waits_a_second_when_it_ends() {
+    let mut server = Server::start();
+    let client = blocking::Client::connect(&server.url).unwrap();
+    let ticket = client.acquire("k").lease(HOUR).wait().unwrap();
+    server.kill();
+    let began = std::time::Instant::now();
+    std::thread::spawn(move || drop(ticket)).join().unwrap();
+    assert!((Duration::from_millis(900)..patience()).contains(&began.elapsed()), "{:?}", began.elapsed());
+}
