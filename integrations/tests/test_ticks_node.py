@@ -3,13 +3,19 @@
 import os
 import re
 import shlex
+import signal
 import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from pair import toolchain
-from ticks import Schedule, check_ticks
+from pair import PATIENCE_S, Instance, toolchain
+from ticketing_conformance.time_scale import TIME_SCALE
+from ticketing_server.testing import ServerProcess
+from ticks import Schedule, check_ticks, faults_in
 
 from tools.environments import ROOT
 from tools.quickstart import fresh_clone
@@ -32,6 +38,25 @@ import { createClient, JobCoordinator } from "ticketing-client";
 
 const jobs = new JobCoordinator(createClient(), { holdMs: 1 });
 cron.schedule("* * * * *", (context) => jobs.ticketOf(context), { runCoordinator: jobs });
+"""
+# Takes node-cron's longest delay. The arguments are the delay and the lease.
+DELAYED = """\
+import cron from "node-cron";
+import { connect, JobCoordinator } from "ticketing-client";
+
+Math.random = () => 0.999;
+const [maxRandomDelay, distributedLease] = process.argv.slice(2).map(Number);
+const jobs = new JobCoordinator(await connect(), { holdMs: maxRandomDelay / 4 });
+const options = { name: `${process.pid}`, distributed: true, runCoordinator: jobs };
+const job = (context) => {
+  try {
+    console.log(`lost: ${jobs.ticketOf(context).isLost}`);
+  } catch (error) {
+    console.log(error.message);
+  }
+  process.exit();
+};
+cron.schedule("* * * * * *", job, { ...options, maxRandomDelay, distributedLease });
 """
 # A block of code belongs in the last file that the paragraph before it names.
 _BLOCK = re.compile(r"((?:[^\n]+\n)+)\n```(\w+)\n(.*?)```\n", re.DOTALL)
@@ -60,13 +85,17 @@ def follow(page: str, project: Path) -> list[str]:
     return shlex.split(start)
 
 
-@pytest.fixture
-def project(tmp_path: Path) -> Path:
-    """An empty folder in which the client was installed as its README says."""
+def install_client(parent: Path) -> Path:
+    """Return an empty folder in which the client was installed as its README says."""
     readme = (ROOT / "clients/js/README.md").read_text("utf-8")
     script = _BLOCK.findall(readme.partition("## Install")[2])[0][2]
-    shell(script, fresh_clone(tmp_path))
-    return tmp_path / "first-lock-js"
+    shell(script, fresh_clone(parent))
+    return parent / "first-lock-js"
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    return install_client(tmp_path)
 
 
 def check(command: list[str], project: Path, schedule: Schedule) -> None:
@@ -76,15 +105,73 @@ def check(command: list[str], project: Path, schedule: Schedule) -> None:
     assert re.search(r"building the report with token \d+", "".join(outputs))
 
 
+def wait_for(what: str, is_so: Callable[[], object]) -> None:
+    give_up = time.monotonic() + PATIENCE_S + 2 * SCHEDULE.period_s
+    while not is_so():
+        assert time.monotonic() < give_up, f"waited in vain for {what}"
+        time.sleep(0.05)
+
+
+def check_late_tick(command: list[str], project: Path) -> None:
+    """Pause one of two instances until the other has run a tick and given up its key."""
+    (log := project / "late.log").touch()
+    with ServerProcess() as server, ExitStack() as stack:
+        files = {"JOB_LOG": str(log), "JOB_GATE": str(project / "no-gate")}
+        variables = {**toolchain("javascript"), **files, "TICKETING_URL": server.url}
+
+        def start(name: str) -> Instance:
+            instance = Instance(command, project, variables, project / f"{name}.out")
+            stack.callback(instance.kill)
+            return instance
+
+        def runs() -> int:
+            return log.read_text().count("end ")
+
+        late = start("late")
+        wait_for("the first run", runs)
+        time.sleep(SCHEDULE.hold_s + 1)
+        late.process.send_signal(signal.SIGSTOP)
+        before = runs()
+        punctual = start("punctual")
+        wait_for("the other instance's run", lambda: runs() > before)
+        time.sleep(SCHEDULE.hold_s + 1)
+        punctual.kill()
+        before = runs()
+        late.process.send_signal(signal.SIGCONT)
+        wait_for("the paused instance's next run", lambda: runs() > before)
+    assert not list(faults_in(log.read_text().splitlines(), SCHEDULE))
+    assert re.search(r"skipped report: .* ms late", late.output.read_text())
+
+
+def check_random_delay(project: Path) -> None:
+    """Show that the page's sum is a long enough lease, and that the error gives the same advice."""
+    (project / "delayed.mjs").write_text(DELAYED, "utf-8")
+    delay_ms, job_ms = 4000 * TIME_SCALE, 2000 * TIME_SCALE
+    advice = "add maxRandomDelay to distributedLease"
+    with ServerProcess() as server:
+        for lease_ms, expected in ((job_ms, advice), (job_ms + delay_ms, "lost: false")):
+            printed = subprocess.check_output(
+                ["node", "delayed.mjs", str(delay_ms), str(lease_ms)],
+                cwd=project,
+                env={**os.environ, **toolchain("javascript"), "TICKETING_URL": server.url},
+                text=True,
+                timeout=PATIENCE_S,
+            )
+            assert expected in printed
+
+
 def test_nestjs(project: Path) -> None:
-    check(follow("nestjs", project), project, SCHEDULE)
+    command = follow("nestjs", project)
+    check_late_tick(command, project)
+    check(command, project, SCHEDULE)
 
 
 def test_node_cron(project: Path) -> None:
     # Each tick has its own key, so a dead instance's lease excuses no tick.
     check(follow("node-cron", project), project, replace(SCHEDULE, lease_s=0))
+    check_random_delay(project)
 
     (project / "typed.mts").write_text(TYPED, "utf-8")
-    tools = "../ticketing/clients/js/node_modules"
+    tools = "../my-clone/clients/js/node_modules"
     types = f"--typeRoots {tools}/@types --types node --skipLibCheck"
     shell(f"{tools}/.bin/tsc typed.mts --noEmit --strict --module nodenext {types}", project)

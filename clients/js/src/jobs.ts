@@ -1,12 +1,15 @@
 /** Runs each tick of a scheduled job on one of several instances. */
 
 import { isAbortOf } from "./client.js";
+import { monotonicMs } from "./clock.js";
 import { leaseMs as checkLease, durationMs, shown } from "./core/arguments.js";
 import { HeldError, InvalidArgumentError, NotHeldError, ReplyTimeoutError } from "./errors.js";
 import type { ClientLike, Inspector, TicketLike } from "./interfaces.js";
 import { checkNames } from "./options.js";
 
 const HOLD_MS_MAX = 86_400_000;
+/** A shorter delay is no sign that the process was paused. */
+const PAUSE_MS_MIN = 250;
 const COORDINATOR_NAMES = new Set(["holdMs"]);
 const RUN_NAMES = new Set(["leaseMs"]);
 
@@ -42,7 +45,7 @@ interface Run {
 }
 
 /**
- * Locks scheduled jobs. It is a `RunCoordinator` for node-cron, and `run` serves any scheduler.
+ * Locks scheduled jobs. It is a `RunCoordinator` for node-cron, and `runTick` serves any scheduler.
  *
  * Close the coordinator before its client, because closing the client releases every key at once.
  */
@@ -78,15 +81,46 @@ export class JobCoordinator implements AsyncDisposable {
    * The call settles when the job does, and the key is released once the minimum hold is over too.
    * If no server grants or refuses the key in time, the call rejects with a TicketingError without
    * running the job. A loss and the job's own errors are reported as by `Client.withTicket`.
+   *
+   * This call takes the present as the time of the tick. If your scheduler can fire late, use
+   * `runTick`, or a paused instance repeats a tick that another has finished.
    */
   async run(
     key: string,
     options: JobOptions,
     job: (ticket: TicketLike) => unknown,
   ): Promise<boolean> {
+    return this.#run(key, 0, options, job);
+  }
+
+  /**
+   * Like `run`, for the tick that was scheduled for the time `tick`.
+   *
+   * If the key isn't granted within a quarter of `holdMs` after that time, the call rejects with
+   * ReplyTimeoutError without running the job.
+   */
+  async runTick(
+    key: string,
+    tick: Date,
+    options: JobOptions,
+    job: (ticket: TicketLike) => unknown,
+  ): Promise<boolean> {
+    const lateMs = Date.now() - tick?.getTime?.();
+    if (Number.isNaN(lateMs)) {
+      throw new InvalidArgumentError(`the tick must be a valid Date (got ${shown(tick)})`);
+    }
+    return this.#run(key, Math.max(0, lateMs), options, job);
+  }
+
+  async #run(
+    key: string,
+    lateMs: number,
+    options: JobOptions,
+    job: (ticket: TicketLike) => unknown,
+  ): Promise<boolean> {
     checkNames("options of run", options, RUN_NAMES);
     if (typeof job !== "function") throw new InvalidArgumentError("run takes a function");
-    const run = await this.#begin(key, options.leaseMs);
+    const run = await this.#begin(key, options.leaseMs, lateMs);
     if (run === null) return false;
     const { signal } = run.ticket;
     try {
@@ -106,7 +140,7 @@ export class JobCoordinator implements AsyncDisposable {
    * tick, and with the task's `distributedLease`. Rejects as `run` does, which node-cron logs.
    */
   async shouldRun(key: string, leaseMs: number): Promise<boolean> {
-    const run = await this.#begin(key, leaseMs);
+    const run = await this.#begin(key, leaseMs, 0);
     if (run === null) return false;
     this.#runs.set(key, run);
     // node-cron never completes a run whose background process has died.
@@ -131,7 +165,8 @@ export class JobCoordinator implements AsyncDisposable {
     if (run !== undefined) return run.ticket;
     throw new NotHeldError(
       `the run ${key} has no ticket: it was lost, the task was started with execute(), or the task` +
-        " lacks distributed: true or this coordinator",
+        " lacks distributed: true or this coordinator; if the task has a random delay, add" +
+        " maxRandomDelay to distributedLease",
     );
   }
 
@@ -151,7 +186,7 @@ export class JobCoordinator implements AsyncDisposable {
     return this.close();
   }
 
-  async #begin(key: string, leaseMs: number): Promise<Run | null> {
+  async #begin(key: string, leaseMs: number, lateMs: number): Promise<Run | null> {
     // The lease outlasts the hold, so that the hold survives this process and ends in a release.
     const wholeLeaseMs = Math.max(checkLease(leaseMs), 2 * this.#holdMs);
     if (this.#isClosed) return null;
@@ -159,7 +194,7 @@ export class JobCoordinator implements AsyncDisposable {
     const ended = new Promise<void>((resolve) => {
       end = resolve;
     });
-    const asked = this.#ask(key, wholeLeaseMs);
+    const asked = this.#ask(key, wholeLeaseMs, lateMs);
     const tick: Promise<void> = asked
       .then((ticket) => (ticket === null ? undefined : this.#hold(ticket, ended)))
       .catch(() => {}) // The caller hears of a failed request, and the client logs a loss.
@@ -169,16 +204,30 @@ export class JobCoordinator implements AsyncDisposable {
     return ticket && { ticket, end };
   }
 
-  /** Resolves with null if another run holds the key. */
-  async #ask(key: string, leaseMs: number): Promise<TicketLike | null> {
+  /** Resolves with null if another run holds the key. The tick was `lateMs` ago. */
+  async #ask(key: string, leaseMs: number, lateMs: number): Promise<TicketLike | null> {
     const limitMs = Math.ceil(this.#holdMs / 4);
+    const tickMs = monotonicMs() - lateMs;
+    const ageMs = () => Math.round(monotonicMs() - tickMs);
+    const tooLate = () =>
+      new ReplyTimeoutError(
+        `skipped ${key}: this process was paused or busy, and the tick is ${ageMs()} ms late` +
+          ` (the limit is ${limitMs} ms)`,
+      );
+    if (lateMs >= limitMs) throw tooLate();
     const limit = new AbortController();
     const { signal } = limit;
     const timer = setTimeout(() => {
-      limit.abort(new ReplyTimeoutError(`skipped ${key}: no server answered in ${limitMs} ms`));
-    }, limitMs);
+      const unanswered = `skipped ${key}: no server answered in ${limitMs} ms`;
+      limit.abort(ageMs() > limitMs + PAUSE_MS_MIN ? tooLate() : new ReplyTimeoutError(unanswered));
+    }, limitMs - lateMs);
     try {
       const ticket = await this.#client.tryAcquire(key, { leaseMs, autoExtend: false, signal });
+      // After a pause, the grant may be read before the timer fires.
+      if (ticket !== null && ageMs() > Math.max(limitMs, PAUSE_MS_MIN)) {
+        ticket.release().catch(() => {}); // The client logs a loss.
+        throw tooLate();
+      }
       if (ticket !== null) return ticket;
       // A server that has paused its grants refuses every instance, which must not pass silently.
       const found = await this.#client.inspect(key, { signal }).catch(() => undefined);

@@ -16,8 +16,9 @@ import {
   NotHeldError,
   ReplyTimeoutError,
   type TicketLike,
+  type TryOptions,
 } from "../src/index.js";
-import { LONG_MS, QUIET, Server, UNIT_MS } from "./server.js";
+import { block, LONG_MS, QUIET, Server, UNIT_MS } from "./server.js";
 
 const HOLD_MS = 20_000;
 const LEASE = { leaseMs: 120_000 };
@@ -126,6 +127,43 @@ test("the lease outlasts the hold, and is not renewed", async (t) => {
   );
 });
 
+test("a tick that fires late is skipped, although its key is free", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  const firesAfter = (ms: number) => t.mock.method(Date, "now", () => +CONTEXT.date + ms);
+  firesAfter(HOLD_MS / 4);
+  await assert.rejects(jobs.runTick("report", CONTEXT.date, LEASE, never), /is \d+ ms late/);
+  assert.equal(await isHeldAfter(0), false);
+  firesAfter(0);
+  assert.equal(await jobs.runTick("report", CONTEXT.date, LEASE, () => {}), true);
+  assert.equal(await jobs.runTick("report", CONTEXT.date, LEASE, never), false);
+});
+
+test("the time for an answer counts from the tick", async (t) => {
+  const { client, jobs, isHeldAfter } = rig(t);
+  let signal: AbortSignal | undefined;
+  t.mock.method(client, "tryAcquire", (_key: string, options: TryOptions) => {
+    signal = options.signal;
+    return new Promise(() => {});
+  });
+  t.mock.method(Date, "now", () => +CONTEXT.date + 1000);
+  void jobs.runTick("report", CONTEXT.date, LEASE, never);
+  await isHeldAfter(HOLD_MS / 4 - 1001);
+  assert.equal(signal?.aborted, false);
+  await isHeldAfter(1);
+  assert.equal(signal?.aborted, true);
+});
+
+test("a grant that arrives after a pause is given back", async (t) => {
+  const { client, isHeldAfter } = rig(t);
+  t.mock.method(client, "tryAcquire", (key: string) => {
+    block(260);
+    return client.acquire(key);
+  });
+  const jobs = new JobCoordinator(client, { holdMs: 1000 });
+  await assert.rejects(jobs.run("report", LEASE, never), /paused or busy/);
+  assert.equal(await isHeldAfter(0), false);
+});
+
 test("a node-cron task has its ticket until it completes", async (t) => {
   const { jobs, isHeldAfter } = rig(t);
   assert.throws(() => jobs.ticketOf(CONTEXT), NotHeldError);
@@ -144,6 +182,7 @@ test("a run that node-cron never completes is forgotten with its ticket", async 
   client.lose(TICK);
   await jobs.close();
   assert.throws(() => jobs.ticketOf(CONTEXT), NotHeldError);
+  assert.throws(() => jobs.ticketOf(CONTEXT), /add maxRandomDelay to distributedLease/);
 });
 
 test("invalid arguments are refused", async () => {
@@ -159,6 +198,9 @@ test("invalid arguments are refused", async () => {
     await assert.rejects(jobs.run("report", options as JobOptions, never), InvalidArgumentError);
   }
   await assert.rejects(jobs.run("report", LEASE, undefined as never), /takes a function/);
+  for (const tick of [new Date(Number.NaN), "12:00", undefined]) {
+    await assert.rejects(jobs.runTick("report", tick as Date, LEASE, never), /valid Date/);
+  }
 });
 
 test("a tick in an outage is skipped, and takes no key afterwards", async () => {
