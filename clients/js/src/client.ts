@@ -247,7 +247,9 @@ export class Client implements ClientLike, Inspector {
 export function isAbortOf(signal: AbortSignal, error: unknown): boolean {
   if (!signal.aborted || !(signal.reason instanceof LostError)) return false;
   if (error === signal.reason) return true;
-  return error instanceof Error && error.name === "AbortError" && error.cause === signal.reason;
+  // Under Jest, Node's own errors are not instances of the global Error.
+  const { name, cause } = Object(error);
+  return name === "AbortError" && cause === signal.reason;
 }
 
 /**

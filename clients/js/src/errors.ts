@@ -128,3 +128,21 @@ export class ConnectionFailedError extends TicketingError {
 
 /** A `tryAcquire`, `extend`, `adopt` or `ping` call received no reply within `replyTimeoutMs`. */
 export class ReplyTimeoutError extends ConnectionFailedError {}
+
+// A minifier renames classes, but programs and logs rely on the `name` of an error.
+for (const [value, type] of Object.entries({
+  TicketingError,
+  WaitTimeoutError,
+  HeldError,
+  AuthError,
+  InvalidArgumentError,
+  OverloadedError,
+  NotHeldError,
+  LostError,
+  ClosedError,
+  ProtocolError,
+  ConnectionFailedError,
+  ReplyTimeoutError,
+})) {
+  Object.defineProperty(type, "name", { value });
+}

@@ -17,12 +17,13 @@ try {
   const files = report.files.map(({ path }) => path);
   for (const file of files) {
     const isWanted =
-      /^(package\.json|README\.md|CHANGELOG\.md|LICENSE|build\/src\/.*\.(js|d\.ts))$/;
+      /^(package\.json|README\.md|CHANGELOG\.md|LICENSE|build\/src\/.*\.js|build\/cjs\/.*\.(m?js|d\.m?ts|json))$/;
     assert.match(file, isWanted, `${file} does not belong into the package`);
   }
   for (const file of [
     "build/src/index.js",
-    "build/src/index.d.ts",
+    "build/cjs/index.js",
+    "build/cjs/index.d.ts",
     "README.md",
     "CHANGELOG.md",
     "LICENSE",
@@ -43,14 +44,36 @@ try {
   const printed = run(project, process.execPath, "use.mjs");
   assert.equal(printed, `${report.version} true TICKETING_CONNECTION\n`);
 
+  const both = `
+    import assert from "node:assert/strict";
+    import { createRequire } from "node:module";
+    import * as imported from "ticketing-client";
+    const required = createRequire(import.meta.url)("ticketing-client");
+    assert.ok(required.LostError);
+    for (const name of Object.keys(required)) assert.equal(imported[name], required[name], name);`;
+  writeFileSync(join(project, "both.mjs"), both);
+  run(project, process.execPath, "both.mjs");
+  // This flag makes Node choose the CommonJS build, as its older versions do.
+  if (process.features.require_module) {
+    const old = [process.execPath, "--no-experimental-require-module"];
+    run(project, ...old, "both.mjs");
+    assert.equal(run(project, ...old, "use.mjs"), printed);
+  }
+
+  const required = `
+    import type { Client } from "ticketing-client";
+    export const ping = (client: Client) => client.ping();`;
+  writeFileSync(join(project, "required.cts"), required);
   const typed = `
+    import { ping } from "./required.cjs";
     import { type Client, connect, type TicketLike } from "ticketing-client";
     const client: Client = await connect();
+    await ping(client);
     const token: bigint = await client.withTicket("k", ({ token }) => token);
     const ticket: TicketLike | null = await client.tryAcquire("k");
     console.log(token, ticket?.signal.aborted);`;
   writeFileSync(join(project, "typed.mts"), typed);
-  const options = ["--noEmit", "--strict", "--module", "nodenext", "--target", "es2022"];
+  const options = ["--noEmit", "--strict", "--module", "node16", "--target", "es2022"];
   const types = ["--typeRoots", join(root, "node_modules/@types"), "--types", "node"];
   const libraries = ["--lib", "es2022,esnext.disposable"];
   const compiler = join(root, "node_modules/typescript/bin/tsc");

@@ -135,11 +135,14 @@ export function wirePrefix(prefix: Key): WireKey {
   return bytes;
 }
 
-/** Rounds a duration to the nearest nanosecond, then up to whole milliseconds. */
-export function durationMs(name: string, value: number): number {
+/**
+ * Rounds a duration to the nearest nanosecond, then up to whole milliseconds. `hint` ends the error
+ * for a value that may have meant "no limit".
+ */
+export function durationMs(name: string, value: number, hint = ""): number {
   if (typeof value !== "number" || !Number.isFinite(value)) {
     throw new InvalidArgumentError(
-      `${name} must be a finite number of milliseconds (got ${shown(value)})`,
+      `${name} must be a finite number of milliseconds (got ${shown(value)})${hint}`,
     );
   }
   if (value < 0) {
@@ -148,7 +151,7 @@ export function durationMs(name: string, value: number): number {
   const wholeMs = Math.ceil(Math.round(value * NS_PER_MS) / NS_PER_MS);
   if (wholeMs > WAIT_MS_MAX) {
     throw new InvalidArgumentError(
-      `${name} must be at most ${WAIT_MS_MAX} milliseconds (got ${shown(value)})`,
+      `${name} must be at most ${WAIT_MS_MAX} milliseconds (got ${shown(value)})${hint}`,
     );
   }
   return wholeMs;
@@ -168,7 +171,8 @@ export function leaseMs(value: number): number {
  * InvalidArgumentError if the timeout is invalid.
  */
 export function waitMs(value: WaitTimeout): number {
-  return value === FOREVER ? WAIT_MS_FOREVER : durationMs("waitTimeoutMs", value);
+  if (value === FOREVER) return WAIT_MS_FOREVER;
+  return durationMs("waitTimeoutMs", value, '; pass "forever" for no limit');
 }
 
 /** Checks that a value is a boolean or undefined, and throws InvalidArgumentError otherwise. */
