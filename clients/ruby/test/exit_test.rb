@@ -67,6 +67,11 @@ module Ticketing
       assert free?
     end
 
+    def test_a_ticket_that_was_dropped_with_its_thread_is_released
+      run_program('Thread.new { puts client.acquire(key, lease: 3600).token }.join; 3.times { GC.start }')
+      assert free?
+    end
+
     def test_a_thread_keeps_its_key_until_it_has_unwound
       run_program(CLEANING_WORKER) do |_, output|
         assert_equal("cleaning up\n", patiently { output.gets })

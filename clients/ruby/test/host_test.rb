@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
+require 'minitest/mock'
 require 'stringio'
 
 module Ticketing
@@ -68,7 +69,7 @@ module Ticketing
 
     # REQ-HOST-DEATH
     def test_the_death_of_the_clients_thread_fails_everything
-      [proc(&:kill), proc { |thread| thread.raise(NoMemoryError) }].each do |ending|
+      [proc(&:kill), proc { |thread| thread.raise(SystemStackError) }].each do |ending|
         before = Thread.list
         connect(logger: @logger) do |client|
           told = Thread::Queue.new
@@ -82,7 +83,55 @@ module Ticketing
           take_away(ticket)
         end
       end
+      await_log('SystemStackError')
+    end
+
+    # REQ-HOST-DEATH
+    def test_the_client_serves_new_calls_after_memory_has_run_out
+      before = Thread.list
+      connect(logger: @logger) do |client|
+        told = Thread::Queue.new
+        ticket = client.acquire(name).on_lost { |reason| told << reason }
+        (Thread.list - before).find { |thread| thread.name == 'ticketing' }.raise(NoMemoryError)
+        assert_equal(:closed, patiently { told.pop })
+        assert_raises(LostError) { ticket.release }
+        assert_nil client.adopt("#{ticket.token}:#{name}").release
+      end
       await_log('NoMemoryError')
+    end
+
+    # REQ-HOST-DEATH: memory runs out while the client starts a call, and while it delivers the result.
+    def test_a_call_that_runs_out_of_memory_fails_instead_of_hanging
+      connect do |client|
+        [Request, Ticket].each do |type|
+          type.stub(:new, ->(*) { raise NoMemoryError }) do
+            assert_raises(ClosedError) { patiently { client.acquire(name) } }
+          end
+          assert_nil client.ping
+        end
+        assert_nil client.adopt("#{client.inspect(name).holders.first.token}:#{name}").release
+      end
+    end
+
+    # REQ-HOST-DEATH
+    def test_the_client_reconnects_while_ruby_can_start_no_thread
+      TestProxy.open do |proxy|
+        Ticketing.connect("ticketing://127.0.0.1:#{proxy.port}", logger: @logger) do |client|
+          Threads.stub(:start, nil) do
+            proxy.cut
+            assert client.acquire(name) { true }
+          end
+        end
+      end
+    end
+
+    def test_infinity_means_no_limit
+      endless = Float::INFINITY
+      assert_equal Constants::WAIT_MS_FOREVER, Arguments.wait_ms(endless)
+      connect(connect_for: endless, reply_timeout: endless) do |client|
+        assert client.acquire(name, wait_timeout: endless, &:extend)
+        assert_raises(InvalidArgumentError) { client.acquire(name, lease: endless) }
+      end
     end
 
     # REQ-SCOPE-NOMASK

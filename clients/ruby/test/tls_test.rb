@@ -24,7 +24,7 @@ module Ticketing
       # Issues a certificate and returns the paths of the certificate file and its private key file.
       def sign(name)
         key = OpenSSL::PKey::EC.generate('prime256v1')
-        certificate = certify("/CN=#{name}", key, 'subjectAltName' => 'IP:127.0.0.1')
+        certificate = certify("/CN=#{name}", key, 'subjectAltName' => 'IP:127.0.0.1,DNS:lock_server')
         paths = %w[crt key].map { |ending| File.join(@folder, "#{name}.#{ending}") }
         paths.zip([certificate.to_pem, key.to_pem]) { |path, text| File.write(path, text) }
         paths
@@ -69,6 +69,11 @@ module Ticketing
 
     def assert_connects(url = @url, **options)
       assert Ticketing.connect(url, **options) { |client| client.acquire('tls') { true } }
+    end
+
+    def test_a_host_name_may_have_an_underscore
+      assert_equal 'lock_server', Urls.parse('ticketings://lock_server').first.first.host
+      assert_connects(tls: { **@tls, server_name: 'lock_server' })
     end
 
     def test_a_private_authority_and_client_certificates

@@ -64,7 +64,7 @@ module Ticketing
       sent
       reconnect(5)
       assert_equal 'inspect 1', sent_text
-      advance(10_000)
+      advance(9000) # A jump past the deadline would be a stall.
       assert_instance_of ConnectionError, error_of(call)
     end
 

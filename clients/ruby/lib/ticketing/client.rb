@@ -15,7 +15,7 @@ module Ticketing
     # @private
     def initialize(options)
       @options = options
-      @fork_lock = Mutex.new
+      @driver_lock = Mutex.new
       @driver = new_driver
       opened = options.lazy
       return if opened
@@ -41,7 +41,7 @@ module Ticketing
     # @param lease [Numeric, nil] the lease in seconds. Defaults to 30 seconds, renewed while you
     #   hold the ticket
     # @param wait_timeout [Numeric, :forever, nil] seconds to wait, or 0 for no wait. Defaults to no
-    #   timeout
+    #   timeout, like `:forever` and `Float::INFINITY`
     # @param auto_extend [Boolean, nil] whether to renew the lease; on by default, unless you set a
     #   lease
     # @param limit [Integer, nil] how many holders the key may have, including this one: 1 (the
@@ -145,21 +145,21 @@ module Ticketing
       hold(body, call) { |core, _, now_ns| core.acquire(sent, shown, how, call, now_ns) }
     end
 
-    def new_driver(forked: false)
-      Driver.new(@options.settings(forked:), @options.transport, @options.secret_file, Log.new(@options.logger),
+    def new_driver(successor: false)
+      Driver.new(@options.settings(successor:), @options.transport, @options.secret_file, Log.new(@options.logger),
                  @options.on_event)
     end
 
-    # Returns the driver for this process, creating a new one after a fork.
+    # Returns the driver for this process, creating a new one after a fork or a lack of memory.
     def driver
-      return @driver if @driver.here?
+      return @driver if @driver.usable?
 
-      Threads.synchronize(@fork_lock) do
-        unless @driver.here?
+      Threads.synchronize(@driver_lock) do
+        unless @driver.usable?
           raise ClosedError, 'the client is closed' if @closed
 
-          @driver.leave_in_child
-          @driver = new_driver(forked: true)
+          @driver.leave_in_child unless @driver.here?
+          @driver = new_driver(successor: true)
         end
       end
       @driver

@@ -78,6 +78,12 @@ module Ticketing
       @pid == Process.pid
     end
 
+    # Whether the client can keep this driver. It needs a new one after a fork, and after memory has
+    # run out, because the core may have been left half updated.
+    def usable?
+      @pid == Process.pid && !@out_of_memory
+    end
+
     # Queues a block to run on the client's thread, and returns immediately. Blocks run in order and
     # receive the core and the current time.
     def post(&order)
@@ -144,6 +150,15 @@ module Ticketing
       call.request = yield(core, call, now_ns) unless call.dropped?
     rescue Error => e
       call.settle(nil, e)
+    rescue NoMemoryError
+      out_of_memory([call])
+      raise
+    end
+
+    # Fails calls that the core has no record of, and therefore can't fail when it shuts down.
+    def out_of_memory(calls)
+      @out_of_memory = true
+      calls.each { |call| call.settle(nil, ClosedError.new('the client ran out of memory during the call')) }
     end
 
     def carry_out_order(order)
@@ -155,6 +170,7 @@ module Ticketing
       run_to_the_end
       because = 'the client is closed'
     rescue Exception => e # rubocop:disable Lint/RescueException
+      @out_of_memory = e.is_a?(NoMemoryError)
       because = "the client failed: #{e.class}: #{e.message}"
       @log.post(:error, "#{because} (#{e.backtrace&.first})")
     ensure
@@ -196,7 +212,7 @@ module Ticketing
       @inbox.pop.call(@core, now_ns) until @inbox.empty?
       carry_out
       @streams.each { |serial, stream| read(serial, stream) }
-      @core.on_time(Clock.now_ns)
+      @core.on_time(now_ns) # A later time could judge a reply that arrived after the read.
       carry_out
       write
       @loss_notices.start_waiting
@@ -227,6 +243,9 @@ module Ticketing
       until (effects = @core.effects).empty?
         effects.each { |effect| carry_out_effect(effect) }
       end
+    rescue NoMemoryError
+      out_of_memory(effects.to_a.grep(Effects::Settled).map(&:call))
+      raise
     end
 
     def carry_out_effect(effect)

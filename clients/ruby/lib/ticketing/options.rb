@@ -29,8 +29,8 @@ module Ticketing
         endpoints: @endpoints, secret: @secret, secret_source: secret_source(secret),
         fingerprint: checked_fingerprint(fingerprint),
         key_prefix: Arguments.key_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
-        connect_for_ns: Arguments.whole_ms('connect_for', connect_for) * Core::NS_PER_MS,
-        reply_timeout_ns: Arguments.positive_ms('reply_timeout', reply_timeout) * Core::NS_PER_MS,
+        connect_for_ns: timeout_ns(connect_for) { Arguments.whole_ms('connect_for', connect_for) },
+        reply_timeout_ns: timeout_ns(reply_timeout) { Arguments.positive_ms('reply_timeout', reply_timeout) },
         release_on_close:, observed: !on_event.nil?
       }
     end
@@ -55,15 +55,20 @@ module Ticketing
       @settings[:release_on_close]
     end
 
-    # Builds the core's settings. A forked child always gets a new identity.
-    def settings(forked: false)
-      client_id, seed = forked ? nil : @identity
+    # Builds the core's settings. A core that succeeds another, as in a forked child, gets a new identity.
+    def settings(successor: false)
+      client_id, seed = successor ? nil : @identity
       Settings.new(**@settings, client_id: client_id || SecureRandom.random_number(2**64),
                                 seed: seed&.b || SecureRandom.bytes(16),
                                 label: @label || Label.from_name(@name || "#{Socket.gethostname}:#{Process.pid}"))
     end
 
     private
+
+    # The block returns the milliseconds of a timeout that has a limit.
+    def timeout_ns(seconds)
+      Arguments.forever?(seconds) ? NEVER : yield * Core::NS_PER_MS
+    end
 
     def secret_from_environment
       secret = ENV.fetch('TICKETING_SECRET', '')

@@ -85,7 +85,14 @@ module Ticketing
     end
 
     def wait_ms(seconds)
-      seconds == :forever ? WAIT_MS_FOREVER : whole_ms('wait_timeout', seconds)
+      forever?(seconds) ? WAIT_MS_FOREVER : whole_ms('wait_timeout', seconds)
+    end
+
+    def forever?(seconds)
+      case seconds
+      when :forever, Float::INFINITY then true
+      else false
+      end
     end
 
     # Returns the limit to send, or nil for an exclusive ticket.

@@ -63,6 +63,8 @@ module Ticketing
     # Handles all deadlines that have passed, earliest first.
     def on_time(now_ns)
       while (due = @deadlines.pop_due(now_ns))
+        next if timeout?(due, now_ns) && @deadlines.excuse(due, now_ns)
+
         case due
         when Request then request_due(due, now_ns)
         when HeldTicket then @tickets.due(due, now_ns)
@@ -91,6 +93,15 @@ module Ticketing
     end
 
     private
+
+    # Whether an alarm ends a wait for the server, as opposed to a lease, a pause or a silence.
+    def timeout?(alarm, now_ns)
+      case alarm
+      when Request then now_ns >= alarm.bound_ns
+      when Link then alarm.attempting?
+      when Patience, Core then true
+      end
+    end
 
     # Handles a notification from the link, such as a server reply or a change in connection state.
     def heed(found, now_ns)

@@ -8,13 +8,19 @@ module Ticketing
   # scheduled.
   module Alarm
     attr_accessor :due_ns, :due_number, :due_page
+    # How late the alarm last went off, and how often the client was late for this timeout, if ever.
+    attr_accessor :late_ns, :stalls
   end
 
   # Keeps all deadlines in order, so that a single timer is enough. They are split into short sorted
   # arrays (pages), so a change moves only a few of them. In Ruby, this is faster than a heap.
   class Deadlines
     PAGE_MAX = 512
-    private_constant :PAGE_MAX
+    OVERDUE_NS = 100_000_000
+    EXCUSE_NS_MAX = 1_000_000_000
+    # A client that is always late must still leave a dead server.
+    EXCUSES_MAX = 4
+    private_constant :PAGE_MAX, :OVERDUE_NS, :EXCUSE_NS_MAX, :EXCUSES_MAX
 
     def initialize
       @pages = [[]] # A page is empty only if it is the only one.
@@ -61,8 +67,24 @@ module Ticketing
       return if next_ns > now_ns
 
       alarm = @pages.first.first
+      alarm.late_ns = now_ns - alarm.due_ns
       clear(alarm)
       alarm
+    end
+
+    # Counts a stall if a scheduled alarm is so late that the client can't have been running.
+    def note_stall(alarm, now_ns)
+      alarm.stalls = alarm.stalls.to_i + 1 if alarm.due_ns && now_ns - alarm.due_ns > OVERDUE_NS
+    end
+
+    # Postpones a timeout that went off late, and returns whether it did. Reading the socket first is
+    # not enough, because the server may be waiting for the client's next step.
+    def excuse(alarm, now_ns)
+      return false if alarm.late_ns <= OVERDUE_NS || alarm.stalls.to_i >= EXCUSES_MAX
+
+      alarm.stalls = alarm.stalls.to_i + 1
+      set(alarm, now_ns + [alarm.late_ns, EXCUSE_NS_MAX].min)
+      true
     end
 
     private

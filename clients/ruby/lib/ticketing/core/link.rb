@@ -53,6 +53,11 @@ module Ticketing
       @state == :ready
     end
 
+    # Whether a connection attempt waits for the resolver or the server.
+    def attempting?
+      %i[resolving connecting hello_sent].include?(@state)
+    end
+
     # The protocol version of the connection, if it is ready.
     def version
       @handshake.greeting.common_version
@@ -137,6 +142,7 @@ module Ticketing
       return unless serial == @serial && @state == :connecting
 
       @state = :resolving
+      @may_repeat = false
       @core.deadlines.set(self, now_ns + (CLIENT_RESOLVE_TIMEOUT_MS * Core::NS_PER_MS))
     end
 
@@ -203,6 +209,7 @@ module Ticketing
         try_next(now_ns)
       when :ready then watch_silence(now_ns)
       when *CONNECTED
+        @may_repeat = false
         @rounds.timed_out(@attempt)
         reconnect(why_timed_out, now_ns)
       end
@@ -253,6 +260,8 @@ module Ticketing
       @connect_ms = @rounds.alternatives?(@attempt) ? CLIENT_CONNECT_TIMEOUT_SEVERAL_MS : CLIENT_CONNECT_TIMEOUT_MS
       @serial = @serials.call
       @fallback = fallback
+      @may_repeat = true
+      self.stalls = nil
       @state = :connecting
       @outgoing = []
       @reader = Wire::ReplyReader.new
@@ -273,6 +282,7 @@ module Ticketing
     # Handles a closed connection. If the connection was ready for requests, reports it as lost.
     # Otherwise, records the failed attempt and tries the next endpoint.
     def leave(error, now_ns)
+      @core.deadlines.note_stall(self, now_ns)
       @core.deadlines.clear(self)
       return attempt_failed(error, now_ns) unless ready?
 
@@ -286,7 +296,17 @@ module Ticketing
       Down.new(error.message)
     end
 
+    # After a stall of the client, the server may have given up waiting for the hello.
+    def repeat_after_stall(now_ns)
+      @rounds.repeat(@attempt)
+      try_next(now_ns, @fallback)
+      @may_repeat = false
+      nil
+    end
+
     def attempt_failed(error, now_ns)
+      return repeat_after_stall(now_ns) if stalls && @may_repeat
+
       @rounds.failed(@attempt, error)
       return try_next(now_ns) unless error.is_a?(AuthError) && @served_secret && @served_secret != @handshake.secret
 
@@ -301,6 +321,7 @@ module Ticketing
       rest = @handshake.read_greeting(data)
       return rest unless @handshake.greeting
 
+      @core.deadlines.note_stall(self, now_ns) # The hello replaces the deadline.
       @outgoing << @handshake.hello(@hellos.call, @fallback || @secret)
       @state = :hello_sent
       @core.deadlines.set(self, now_ns + (CLIENT_HANDSHAKE_TIMEOUT_MS * Core::NS_PER_MS))

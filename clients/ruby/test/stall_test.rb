@@ -1,0 +1,57 @@
+# frozen_string_literal: true
+
+require_relative 'rig'
+
+module Ticketing
+  # REQ-HOST-STALL: tests a core whose timers fire late, because the program was stopped or busy.
+  class StallTest < Minitest::Test
+    include Rig
+
+    def stall(seconds)
+      @core.on_time(@now += seconds * 1000 * MS)
+    end
+
+    def test_a_late_client_gets_time_to_finish_what_it_began
+      start('ticketing://one:1')
+      attempt = @core.link.serial
+      call, request = acquire(lease: 600, wait_timeout: 0)
+      stall(11)
+      assert_nil outcome(call)
+      assert_equal attempt, @core.link.serial
+      connect(keepalive_s: 3600)
+      sent
+      reply(:granted, request_id: request.id, token: 7, waited_ms: 0)
+      ticket = outcome(call)
+      stall(600) # REQ-HOST-EXPIRED: a lease gets no such time.
+      assert_equal :lost, ticket.state
+    end
+
+    def test_a_client_that_is_always_late_still_times_out
+      start('ticketing://one:1')
+      connect(keepalive_s: 3600)
+      call, = acquire(wait_timeout: 0)
+      4.times { stall(20) }
+      assert_nil outcome(call)
+      stall(20)
+      assert_kind_of ConnectionError, outcome(call)
+    end
+
+    def test_an_attempt_that_the_server_ends_during_a_stall_is_repeated_once
+      start('ticketing://one:1')
+      @core.open(Call.new, @now)
+      2.times do
+        refute_predicate @core, :ended?
+        @core.disconnected(@core.link.serial, ConnectionError.new('closed'), @now += 6000 * MS)
+      end
+      assert_predicate @core, :ended?
+    end
+
+    def test_a_greeting_that_has_waited_too_long_earns_another_attempt
+      start('ticketing://one:1')
+      @core.receive(@core.link.serial, ['TICKET', 4, 5, 0, 255, 'n' * 16].pack('a6CCCCa16'), @now += 6000 * MS)
+      @core.disconnected(@core.link.serial, ConnectionError.new('closed'), @now)
+      connect
+      assert_predicate @core.link, :ready?
+    end
+  end
+end
