@@ -177,6 +177,35 @@ def test_a_direct_call_is_locked(code: str, variables: dict[str, str], tmp_path:
         assert client.inspect("reports").holder_count == 0
 
 
+def test_options_arrive_as_they_were_written(variables: dict[str, str]) -> None:
+    code = """
+        require "active_support/core_ext/numeric/time"
+        require "sidekiq/testing"
+        Sidekiq::Testing.inline! # It passes each job through JSON, as Redis does.
+        Sidekiq::Testing.server_middleware { |chain| chain.add TicketingMiddleware }
+        Report.define_singleton_method(:build) { |token:| }
+        TicketingMiddleware::CLIENT.define_singleton_method(:acquire) do |key, **options, &job|
+          warn "got #{key} #{options[:lease].to_f} #{options[:wait_timeout].inspect}"
+          Timeout.timeout(30) { super(key, **options, &job) }
+        end
+        { 5.minutes => :forever, 90.5.seconds => 0.5.seconds, 60 => 1 / 0.0 }.each do |lease, wait|
+          [ReportJob, ActiveReportJob].each do |job|
+            job.sidekiq_options ticketing: { key: :reports, lease: lease, wait_timeout: wait }
+          end
+          ReportJob.perform_async
+          ReportJob.perform_inline
+          Rails.application.reloader.wrap { ActiveReportJob.perform_later } # as a worker does
+          ActiveReportJob.perform_now
+        end
+    """
+    with ServerProcess() as server:
+        finished = call(code, {**variables, "TICKETING_URL": server.url})
+    assert finished.returncode == 0, finished.stderr
+    written = ["300.0 :forever", "90.5 0.5", "60.0 :forever"]
+    arrived = re.findall(r"^got reports (.*)", finished.stderr, re.MULTILINE)
+    assert arrived == [options for options in written for _ in range(4)]
+
+
 def test_a_shutdown_releases_the_key_after_the_job(
     variables: dict[str, str], tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -2,13 +2,28 @@ class Lock < ActiveSupport::CurrentAttributes
   attribute :ticket
 end
 
+# Sidekiq stores a job's options as JSON, which has no durations, symbols or infinity.
+class TicketingOptions
+  def self.plain(options)
+    times = options.symbolize_keys.slice(:lease, :wait_timeout).compact.transform_values do |time|
+      %w[forever Infinity].include?(time.to_s) ? :forever : Float(time)
+    end
+    options.as_json.symbolize_keys.merge(times)
+  end
+
+  def call(_job, payload, _queue, _redis)
+    payload["ticketing"] &&= self.class.plain(payload["ticketing"])
+    yield
+  end
+end
+
 class TicketingMiddleware
   CLIENT = Ticketing.connect(lazy: true, wait_timeout: 10, logger: Sidekiq.logger)
 
   def self.hold(options)
     return yield unless options
 
-    options = options.as_json.symbolize_keys
+    options = TicketingOptions.plain(options)
     return yield if Lock.ticket && Lock.ticket.key == options[:key]
 
     CLIENT.acquire(options.delete(:key), **options) do |ticket|
@@ -22,7 +37,10 @@ class TicketingMiddleware
 end
 
 # perform_inline runs the server's middleware in any process, and perform_now runs none.
-add = proc { |config| config.server_middleware { |chain| chain.add TicketingMiddleware } }
+add = proc do |config|
+  config.client_middleware { |chain| chain.add TicketingOptions }
+  config.server_middleware { |chain| chain.add TicketingMiddleware }
+end
 Sidekiq.configure_server(&add)
 Sidekiq.configure_client(&add)
 ActiveSupport.on_load(:active_job) do
