@@ -46,11 +46,12 @@ public final class AcquireOptions {
     /**
      * Sets how long to wait for the key. By default, a call waits indefinitely.
      *
-     * @param timeout the timeout, rounded up to a whole millisecond; 0 means no waiting
+     * @param timeout the timeout, rounded up to a whole millisecond; 0 means no waiting, and {@code
+     *     ChronoUnit.FOREVER.getDuration()} means no limit
      * @return a modified copy of these options
      */
     public AcquireOptions withWaitTimeout(Duration timeout) {
-        return withWaitMs(Arguments.wholeMs("the wait timeout", timeout));
+        return withWaitMs(Arguments.timeoutMs("the wait timeout", timeout));
     }
 
     /**

@@ -47,6 +47,7 @@ public final class ClientBuilder {
     private long replyTimeoutMs = ConstantsGen.CLIENT_REPLY_TIMEOUT_MS;
     private boolean releaseOnClose = true;
     private Consumer<? super Event> onEvent;
+    private Consumer<? super Throwable> onFatalError;
     private Executor executor;
     private System.Logger logger;
     private Long clientId;
@@ -225,7 +226,7 @@ public final class ClientBuilder {
      * @return this builder
      */
     public ClientBuilder connectFor(Duration duration) {
-        connectForMs = Arguments.wholeMs("connectFor", duration);
+        connectForMs = Arguments.timeoutMs("connectFor", duration);
         return this;
     }
 
@@ -237,7 +238,8 @@ public final class ClientBuilder {
      * @return this builder
      */
     public ClientBuilder replyTimeout(Duration timeout) {
-        replyTimeoutMs = Arguments.positiveMs("replyTimeout", timeout);
+        replyTimeoutMs =
+                Arguments.timeoutMs("replyTimeout", Arguments.notZero("replyTimeout", timeout));
         return this;
     }
 
@@ -263,6 +265,18 @@ public final class ClientBuilder {
      */
     public ClientBuilder onEvent(Consumer<? super Event> hook) {
         onEvent = Objects.requireNonNull(hook, "hook");
+        return this;
+    }
+
+    /**
+     * Sets a hook that is called if an error stops the client for good, so that the program can
+     * fail its liveness check. A shortage of memory or threads normally doesn't stop the client.
+     *
+     * @param hook the hook, which receives the error on a separate thread
+     * @return this builder
+     */
+    public ClientBuilder onFatalError(Consumer<? super Throwable> hook) {
+        onFatalError = Objects.requireNonNull(hook, "hook");
         return this;
     }
 
@@ -385,9 +399,9 @@ public final class ClientBuilder {
         Supplier<SSLSocketFactory> tls = tls(target.tls(), log);
         byte[] given = secret;
         Supplier<byte[]> secrets = given != null ? () -> given : environment.secret(log);
-        Transport transport = new Transport(tls, tlsServerName, secrets);
+        Transport transport = new Transport(tls, tlsContext == null, tlsServerName, secrets);
         EventHook hook = onEvent == null ? null : new EventHook(onEvent, log);
-        Driver driver = new Driver(settings(target), transport, log, hook);
+        Driver driver = new Driver(settings(target), transport, log, hook, onFatalError);
         return new ConnectedClient(driver, executor, keyPrefix.length > 0);
     }
 

@@ -101,6 +101,10 @@ final class ConnectedTicket implements Ticket {
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             nothing(null, driver.enter((core, nowNs) -> held.knownLoss()));
+        } catch (TicketingException e) {
+            // A crash fails every call alike, but must not hide a loss.
+            nothing(null, driver.enter((core, nowNs) -> held.knownLoss()));
+            throw e;
         }
     }
 

@@ -51,9 +51,10 @@ final class DefaultExecutor implements Executor {
         for (Runnable task = tasks.poll(); task != null; task = tasks.poll()) {
             try {
                 callThread();
-            } finally {
-                task.run();
+            } catch (OutOfMemoryError e) {
+                // There is no further thread, so this one runs the remaining tasks too.
             }
+            task.run();
             Thread.interrupted(); // An interrupt of one task must not reach the next.
         }
     }

@@ -63,14 +63,26 @@ final class Deliveries {
         }
     }
 
-    /** Fails every call that has no outcome. Returns false if that must be tried again. */
-    boolean failAll(Failure failure) {
-        // Blocking calls come first, because they need no further thread.
+    /** Fails the blocking calls that have no outcome. Unlike the others, they need no thread. */
+    void failBlocking(Failure failure) {
         for (Call call : pending) {
             if (call instanceof BlockingCall) {
                 call.settled(null, failure);
             }
         }
+    }
+
+    /** Queues a failure for every call so far. A call keeps the first outcome that it gets. */
+    void queueFailures(Failure failure) {
+        for (Call call : pending) {
+            add(call, null, failure);
+            forget(call);
+        }
+    }
+
+    /** Fails every call that has no outcome. Returns false if that must be tried again. */
+    boolean failAll(Failure failure) {
+        failBlocking(failure);
         if (!tasks.isEmpty()) {
             return false;
         }

@@ -51,6 +51,9 @@ final class Driver implements Effects {
     /** The pause before looking again for a condition that has no signal. */
     private static final long PAUSE_NS = 10_000_000L;
 
+    /** If the timer is later than this, the client could not run, as in a long GC pause. */
+    private static final long STALL_NS = 100_000_000L;
+
     private final Log log;
     private final EventHook hook;
 
@@ -61,7 +64,7 @@ final class Driver implements Effects {
     private final Core core;
     private final Connections connections;
     private long armedNs = Long.MAX_VALUE;
-    private boolean isOver;
+    private volatile boolean isOver;
 
     private final Deliveries deliveries = new Deliveries(this::crashed);
     private final ReferenceQueue<Ticket> forgotten = new ReferenceQueue<>();
@@ -69,13 +72,22 @@ final class Driver implements Effects {
     private final Thread timer = newThread("ticketing-time", this::runTimer);
     private final Thread exitHook = newThread("ticketing-exit", this::beforeExit);
 
-    /** The error that ended one of the client's threads or interrupted the core, if any. */
+    /** The error that ended a thread or interrupted the core, until the client has recovered. */
     private volatile Throwable crash;
 
-    /** Creates a driver. The event hook may be null. */
-    Driver(Settings settings, Transport transport, Log log, EventHook hook) {
+    /** Null once the timer thread has called it. */
+    private Consumer<? super Throwable> onFatalError;
+
+    /** Creates a driver. The hooks may be null. */
+    Driver(
+            Settings settings,
+            Transport transport,
+            Log log,
+            EventHook hook,
+            Consumer<? super Throwable> onFatalError) {
         this.log = log;
         this.hook = hook;
+        this.onFatalError = onFatalError;
         core = new Core(settings, this);
         connections = new Connections(this, lock, transport, log);
         timer.start();
@@ -91,7 +103,7 @@ final class Driver implements Effects {
         return callbacks;
     }
 
-    /** Starts a thread whose death ends the client. */
+    /** Starts a thread whose death is a crash of the client. */
     Thread startWorker(String name, Runnable body) {
         return startThread(
                 name,
@@ -129,13 +141,12 @@ final class Driver implements Effects {
     <T> T enter(Entry<T> entry) {
         lock.lock();
         try {
-            T result = entry.enter(core, Clock.nowNs());
+            long nowNs = readClock();
+            T result = entry.enter(core, nowNs);
             if (core.hasOutput()) {
                 connections.wakeWriter();
             }
-            if (core.nextNs() < armedNs) {
-                timeChanged.signal();
-            }
+            arm(nowNs);
             return result;
         } catch (TicketingException e) {
             timeChanged.signal(); // The call may have changed a deadline before it failed.
@@ -154,10 +165,9 @@ final class Driver implements Effects {
         if (!core.hasOutput()) {
             return null;
         }
-        byte[] output = core.takeOutput(Clock.nowNs());
-        if (core.nextNs() < armedNs) {
-            timeChanged.signal(); // A request to a leader starts the wait for an early ping.
-        }
+        long nowNs = readClock();
+        byte[] output = core.takeOutput(nowNs);
+        arm(nowNs); // A request to a leader starts the wait for an early ping.
         return output;
     }
 
@@ -165,9 +175,7 @@ final class Driver implements Effects {
     Request begin(Start start, Call call) {
         return enter(
                 (core, nowNs) -> {
-                    if (crash != null) {
-                        core.crashed(crash, nowNs);
-                    }
+                    recoverOrEnd(nowNs);
                     deliveries.expect(call);
                     try {
                         return start.start(core, call, nowNs);
@@ -205,6 +213,7 @@ final class Driver implements Effects {
         if (request != null) {
             enter(
                     (core, nowNs) -> {
+                        recoverOrEnd(nowNs);
                         core.abandon(request, nowNs);
                         return null;
                     });
@@ -333,7 +342,7 @@ final class Driver implements Effects {
 
     // Crashes.
 
-    /** Has the timer thread end the client. Allocates nothing, because the heap may be full. */
+    /** Has the timer thread handle a crash. Allocates nothing, because the heap may be full. */
     private void crashed(Throwable error) {
         if (crash == null) {
             crash = error;
@@ -341,72 +350,131 @@ final class Driver implements Effects {
         }
     }
 
-    private void runTimer() {
-        try {
-            watchTime();
-        } catch (Throwable e) {
-            crashed(e);
+    /** If the client has crashed, recovers from a shortage, and ends after any other error. */
+    private void recoverOrEnd(long nowNs) {
+        Throwable error = crash;
+        if (error == null) {
+            return;
         }
-        while (crash != null && !reportCrash()) {
-            Thread.interrupted();
-            LockSupport.parkNanos(10 * PAUSE_NS);
+        if (isOver || !Shortage.caused(error)) {
+            core.crashed(error, nowNs);
+            return;
+        }
+        try {
+            Failure failure = Failure.ofShortage(error);
+            deliveries.failBlocking(failure); // Their threads may be holding the memory.
+            Shortage.requireSpareMemory();
+            core.recover(failure, nowNs);
+            deliveries.queueFailures(failure);
+            log.write(Level.ERROR, failure.text(), error);
+            crash = null;
+        } catch (RuntimeException | Error e) {
+            crash = Shortage.caused(e) ? error : e;
+            throw e;
         }
     }
 
-    /** Loses every ticket and fails every call. Returns false if that must be tried again. */
-    private boolean reportCrash() {
-        try {
-            Failure failure = Failure.ofCrash(crash);
-            boolean isReported;
-            try {
-                enter(
-                        (core, nowNs) -> {
-                            core.crashed(crash, nowNs);
-                            return null;
-                        });
-            } finally {
-                isReported = deliveries.failAll(failure);
-            }
-            if (isReported) {
-                log.write(Level.ERROR, failure.text(), crash);
-            }
-            return isReported;
-        } catch (Throwable e) {
-            return false;
+    /** Returns true if the client has ended, and every call has its outcome. */
+    private boolean handleCrash(Throwable error) {
+        boolean isFatal = !Shortage.caused(error);
+        Consumer<? super Throwable> listener = onFatalError;
+        if (isFatal && listener != null) {
+            callbacks.execute(() -> listener.accept(error));
+            onFatalError = null;
         }
+        boolean hasEnded;
+        try {
+            enter(
+                    (core, nowNs) -> {
+                        recoverOrEnd(nowNs);
+                        return null;
+                    });
+        } finally {
+            hasEnded = (isFatal || isOver) && deliveries.failAll(Failure.ofCrash(error));
+        }
+        if (hasEnded) {
+            log.write(Level.ERROR, Failure.ofCrash(error).text(), error);
+        } else if (crash != null) {
+            pause();
+        }
+        return hasEnded;
+    }
+
+    private static void pause() {
+        Thread.interrupted();
+        LockSupport.parkNanos(10 * PAUSE_NS);
     }
 
     // Deadline handling.
 
-    private void watchTime() {
-        while (sleepUntilDue()) {
-            enter(
-                    (core, nowNs) -> {
-                        core.onTime(nowNs);
-                        return null;
-                    });
-            for (Reference<?> next = forgotten.poll(); next != null; next = forgotten.poll()) {
-                HeldTicket held = ((TicketReference) next).held;
-                enter(
-                        (core, nowNs) -> {
-                            core.outOfReach(held, nowNs);
-                            return null;
-                        });
+    private void runTimer() {
+        Throwable caught = null;
+        for (boolean hasEnded = false; !hasEnded; ) {
+            try {
+                if (caught != null) {
+                    pause();
+                    if (!Shortage.caused(caught)) { // Outside the core, a shortage does no harm.
+                        crashed(caught);
+                    }
+                    caught = null;
+                }
+                while (crash == null && sleepUntilDue()) {
+                    enter(this::handleTime);
+                }
+                Throwable error = crash;
+                hasEnded = error == null ? isOver : handleCrash(error);
+            } catch (Throwable e) {
+                caught = e; // While the heap is full, any call here could fail too.
             }
         }
     }
 
-    /** Sleeps until it is time to check the deadlines. Returns false once the client has closed. */
+    private Void handleTime(Core core, long nowNs) {
+        core.onTime(nowNs);
+        for (Reference<?> next = forgotten.poll(); next != null; next = forgotten.poll()) {
+            core.outOfReach(((TicketReference) next).held, nowNs);
+        }
+        return null;
+    }
+
+    /** Returns the time, after reporting any stall to the core. The caller must hold the lock. */
+    private long readClock() {
+        long nowNs = Clock.nowNs();
+        if (nowNs - armedNs > STALL_NS) {
+            try {
+                core.stalled(nowNs - armedNs, nowNs);
+            } catch (Error e) {
+                crashed(e);
+            }
+            armedNs = nowNs;
+            timeChanged.signal();
+        }
+        return nowNs;
+    }
+
+    /** Wakes the timer thread if the core's next deadline has become earlier. */
+    private void arm(long nowNs) {
+        long nextNs = core.nextNs();
+        if (nextNs < armedNs) {
+            armedNs = wakeNs(nextNs, nowNs);
+            timeChanged.signal();
+        }
+    }
+
+    private static long wakeNs(long nextNs, long nowNs) {
+        return Math.max(nowNs, Math.min(nextNs, nowNs + LONGEST_SLEEP_NS));
+    }
+
+    /** Sleeps until it is time to check the deadlines. Returns false after a close or a crash. */
     private boolean sleepUntilDue() {
         lock.lock();
         try {
-            long nowNs = Clock.nowNs();
+            long nowNs = readClock();
             long nextNs = core.nextNs();
+            armedNs = nextNs == Long.MAX_VALUE ? nextNs : wakeNs(nextNs, nowNs);
             if (!isOver && nextNs == Long.MAX_VALUE) {
-                armedNs = nextNs;
                 timeChanged.await();
             } else if (!isOver && nextNs > nowNs) {
-                armedNs = Math.min(nextNs, nowNs + LONGEST_SLEEP_NS);
                 timeChanged.awaitNanos(armedNs - nowNs);
             }
             return !isOver && crash == null;
@@ -414,15 +482,6 @@ final class Driver implements Effects {
             return crash == null;
         } finally {
             lock.unlock();
-        }
-    }
-
-    private static final class TicketReference extends java.lang.ref.PhantomReference<Ticket> {
-        private final HeldTicket held;
-
-        TicketReference(Ticket ticket, HeldTicket held, ReferenceQueue<Ticket> queue) {
-            super(ticket, queue);
-            this.held = held;
         }
     }
 }

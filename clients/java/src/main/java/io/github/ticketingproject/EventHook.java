@@ -39,7 +39,11 @@ final class EventHook {
             log.write(
                     Level.WARNING, "the event hook has caught up; it missed " + missed + " events");
         }
-        courier.execute(() -> deliver(event));
+        try {
+            courier.execute(() -> deliver(event));
+        } catch (OutOfMemoryError e) {
+            // An event is no reason to give up the client's tickets.
+        }
     }
 
     /** Allows the hook one more second to take the queued events. */

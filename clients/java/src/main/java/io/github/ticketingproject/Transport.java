@@ -14,7 +14,9 @@ import java.net.UnknownHostException;
 import java.nio.channels.SocketChannel;
 import java.security.cert.CertPathBuilderException;
 import java.security.cert.CertificateException;
+import java.security.cert.X509Certificate;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.List;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLException;
@@ -24,16 +26,26 @@ import javax.net.ssl.SSLSocketFactory;
 
 /** Opens connections and turns connection errors into readable messages. */
 final class Transport {
+    /** The type of a host name among a certificate's alternative names. */
+    private static final int DNS_NAME = 2;
+
     private final Supplier<SSLSocketFactory> tls;
+    private final boolean isOwnTls;
     private final String serverName;
     private final Supplier<byte[]> secrets;
 
     /**
      * Creates a transport. A null supplier of socket factories disables TLS. If the server name is
-     * null, the certificate must match the endpoint's host.
+     * null, the certificate must match the endpoint's host. {@code isOwnTls} is false if the
+     * factories come from the program's context, which may have its own rules for names.
      */
-    Transport(Supplier<SSLSocketFactory> tls, String serverName, Supplier<byte[]> secrets) {
+    Transport(
+            Supplier<SSLSocketFactory> tls,
+            boolean isOwnTls,
+            String serverName,
+            Supplier<byte[]> secrets) {
         this.tls = tls;
+        this.isOwnTls = isOwnTls;
         this.serverName = serverName;
         this.secrets = secrets;
     }
@@ -72,11 +84,32 @@ final class Transport {
         String name = serverName == null ? endpoint.host() : serverName;
         SSLSocket secure = (SSLSocket) sockets.createSocket(socket, name, endpoint.port(), true);
         SSLParameters parameters = secure.getSSLParameters();
-        parameters.setEndpointIdentificationAlgorithm("HTTPS");
+        // Java's own check refuses every name with an underscore, and Compose services often have
+        // one.
+        boolean checksNameItself = isOwnTls && name.contains("_");
+        parameters.setEndpointIdentificationAlgorithm(checksNameItself ? null : "HTTPS");
         parameters.setProtocols(new String[] {"TLSv1.3", "TLSv1.2"});
         secure.setSSLParameters(parameters);
         secure.startHandshake();
+        if (checksNameItself) {
+            checkName((X509Certificate) secure.getSession().getPeerCertificates()[0], name);
+        }
         return secure;
+    }
+
+    /** Requires the certificate to list exactly this name. A wildcard doesn't match. */
+    private static void checkName(X509Certificate certificate, String name) throws SSLException {
+        try {
+            Collection<List<?>> names = certificate.getSubjectAlternativeNames();
+            for (List<?> entry : names == null ? List.<List<?>>of() : names) {
+                if (entry.get(0).equals(DNS_NAME) && name.equalsIgnoreCase((String) entry.get(1))) {
+                    return;
+                }
+            }
+            throw new CertificateException("it is not for " + name);
+        } catch (CertificateException e) {
+            throw new SSLException(e);
+        }
     }
 
     /**
@@ -117,6 +150,11 @@ final class Transport {
      * problem.
      */
     private static String howToTrust(Throwable refusal) {
+        if (String.valueOf(refusal.getMessage()).matches("Illegal given domain name: .*_.*")) {
+            return " (Java refuses a name with an underscore: use tlsAuthority() instead of"
+                    + " tlsContext(), or give another name from the certificate with"
+                    + " tlsServerName())";
+        }
         // Host name verification throws a plain CertificateException, whereas other checks throw a
         // subclass.
         if (refusal.getClass() == CertificateException.class) {

@@ -9,6 +9,8 @@ import io.github.ticketingproject.core.Arguments;
 import io.github.ticketingproject.core.Urls;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -41,6 +43,20 @@ class ArgumentsTest {
         invalid(() -> new AcquireOptions().withLease(Duration.ZERO));
         invalid(() -> new AcquireOptions().withWaitTimeout(Duration.ofNanos(-1)));
         invalid(() -> new AcquireOptions().withLease(Duration.ofSeconds(Long.MAX_VALUE)));
+    }
+
+    @Test
+    void theUsualWaysToSayNoLimitAreAccepted() {
+        for (Duration forever :
+                List.of(
+                        ChronoUnit.FOREVER.getDuration(),
+                        Duration.ofMillis(Long.MAX_VALUE),
+                        Duration.ofNanos(Long.MAX_VALUE))) {
+            AcquireOptions options = new AcquireOptions().withWaitTimeout(forever);
+            assertEquals(new AcquireOptions().withoutWaitTimeout().terms(), options.terms());
+            TicketingClient.builder().connectFor(forever).replyTimeout(forever);
+        }
+        invalid(() -> new AcquireOptions().withWaitTimeout(Duration.ofDays(50)));
     }
 
     @Test

@@ -102,15 +102,7 @@ class HostTest {
         }
     }
 
-    @Test
-    @Tag("slow")
-    void aFullHeapFailsEveryCallAndLosesEveryTicket() throws Exception {
-        try (TestServer server = new TestServer()) {
-            String printed = Programs.run("full-heap", server.url(), "-Xmx16m");
-            assertTrue(printed.endsWith("lost\nCLOSED OutOfMemoryError"), printed);
-        }
-    }
-
+    /** REQ-HOST-DEATH */
     @Test
     void anErrorOnAThreadOfTheClientEndsTheClient() throws Exception {
         try (TicketingClient client = TestServer.shared().client().build()) {
@@ -122,13 +114,7 @@ class HostTest {
             CompletableFuture<Ticket> waiting =
                     client.acquireAsync("dead", new AcquireOptions().withLease(TestServer.UNIT));
             Error error = new InternalError("a test");
-            ((ConnectedClient) client)
-                    .driver()
-                    .startWorker(
-                            "test",
-                            () -> {
-                                throw error;
-                            });
+            TestServer.failThread(client, error);
             assertEquals(LostReason.CLOSED, await(lost));
             assertEquals(error, await(waiting.handle((value, failure) -> failure)).getCause());
             assertEquals(error, ClientTest.fails(Kind.CLOSED, client::ping).getCause());

@@ -78,25 +78,22 @@ final class Programs {
         Driver driver = ((ConnectedClient) client).driver();
         Field crash = Driver.class.getDeclaredField("crash");
         crash.setAccessible(true);
-        Thread.sleep(1); // Links the call while there is still memory.
+        Thread.sleep(lost.isDone() ? 0 : 1); // Links the calls while there is still memory.
         // On a busy machine, the client's threads may not run for a while.
-        while (crash.get(driver) == null) {
+        while (crash.get(driver) == null && !lost.isDone()) {
             fillHeap();
             Thread.sleep(fullMs);
         }
         ballast = null;
         lost.get();
         System.out.println("lost");
-        waiting.handle((value, error) -> error).get();
-        try {
-            client.ping();
-        } catch (TicketingException e) {
-            Throwable cause = e;
-            while (cause.getCause() != null) { // Linking a lambda wraps the error.
-                cause = cause.getCause();
-            }
-            System.out.println(e.kind() + " " + cause.getClass().getSimpleName());
+        Throwable cause = waiting.handle((value, error) -> error).get();
+        while (cause.getCause() != null) { // Linking a lambda wraps the error.
+            cause = cause.getCause();
         }
+        System.out.println(cause.getClass().getSimpleName());
+        client.acquire("full-heap").release();
+        System.out.println("acquired");
     }
 
     private static void fillHeap() {

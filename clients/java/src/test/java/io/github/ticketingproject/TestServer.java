@@ -154,6 +154,15 @@ final class TestServer implements AutoCloseable {
         eventually("the server is empty", () -> count("tickets") + count("waiters") == 0);
     }
 
+    /** Ends one of the client's threads with an error. */
+    static void failThread(TicketingClient client, Error error) {
+        Runnable failing =
+                () -> {
+                    throw error;
+                };
+        ((ConnectedClient) client).driver().startWorker("test", failing);
+    }
+
     static void eventually(String what, Callable<Boolean> isSo) throws Exception {
         long deadlineNs = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE_S);
         while (!isSo.call()) {

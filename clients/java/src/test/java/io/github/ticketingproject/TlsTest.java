@@ -15,6 +15,8 @@ import java.util.Base64;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -23,6 +25,9 @@ import org.junit.jupiter.api.io.TempDir;
 @Tag("slow")
 class TlsTest {
     private static final String PASSWORD = "password";
+
+    /** The names 127.0.0.1 and lock_server in DER, because keytool refuses an underscore. */
+    private static final String NAMES = "3013" + "87047f000001" + "820b6c6f636b5f736572766572";
 
     @TempDir Path folder;
 
@@ -57,7 +62,27 @@ class TlsTest {
             variablesNameFilesThatAreReadForEachConnection(server);
             theLastGoodKeyIsKept(server);
             aPipeIsReadOnce(server);
+            aNameWithAnUnderscoreIsVerified(server);
         }
+    }
+
+    /** REQ-TLS-VERIFY */
+    private void aNameWithAnUnderscoreIsVerified(TestServer server) throws Exception {
+        ClientBuilder builder =
+                server.client()
+                        .tlsCertificate(folder.resolve("client.pem"), folder.resolve("client.key"));
+        refused("not trusted", builder.tlsServerName("lock_server"));
+        builder.tlsAuthority(folder.resolve("ca.pem")).build().close();
+        builder.tlsServerName("LOCK_Server").build().close();
+        refused("not for other_server", builder.tlsServerName("other_server"));
+
+        KeyStore store =
+                KeyStore.getInstance(folder.resolve("store").toFile(), PASSWORD.toCharArray());
+        TrustManagerFactory trust = TrustManagerFactory.getInstance("PKIX");
+        trust.init(store);
+        SSLContext context = SSLContext.getInstance("TLS");
+        context.init(null, trust.getTrustManagers(), null);
+        refused("underscore", server.client().tlsContext(context).tlsServerName("lock_server"));
     }
 
     /** REQ-TLS-VARIABLES REQ-TLS-REREAD */
@@ -145,7 +170,7 @@ class TlsTest {
                 "-alias",
                 "ca",
                 "-ext",
-                "san=ip:127.0.0.1",
+                "2.5.29.17=" + NAMES,
                 "-infile",
                 file("request"),
                 "-outfile",

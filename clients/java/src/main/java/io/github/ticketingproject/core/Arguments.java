@@ -20,6 +20,9 @@ import java.util.stream.Collectors;
 public final class Arguments {
     private static final Duration LONGEST = Duration.ofMillis(WAIT_MS_MAX);
 
+    /** The shortest of the usual ways to say "no limit". */
+    private static final Duration UNLIMITED = Duration.ofNanos(Long.MAX_VALUE);
+
     private Arguments() {}
 
     public static TicketingException invalid(String text) {
@@ -110,12 +113,21 @@ public final class Arguments {
         return duration.plusNanos(999_999).toMillis();
     }
 
+    /** Converts a timeout like {@link #wholeMs}, and "no limit" to the protocol's largest value. */
+    public static long timeoutMs(String name, Duration timeout) {
+        return timeout.compareTo(UNLIMITED) >= 0 ? WAIT_MS_FOREVER : wholeMs(name, timeout);
+    }
+
     /** Checks that a duration is positive and converts it to milliseconds, rounding up. */
     public static long positiveMs(String name, Duration duration) {
+        return wholeMs(name, notZero(name, duration));
+    }
+
+    public static Duration notZero(String name, Duration duration) {
         if (duration.isZero()) {
             throw invalid(name + " must be greater than 0 (got 0)");
         }
-        return wholeMs(name, duration);
+        return duration;
     }
 
     /** Validates a secret. Error messages never reveal any part of it. */

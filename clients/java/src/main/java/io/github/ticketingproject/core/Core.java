@@ -128,6 +128,43 @@ public final class Core {
         ending.finish(Failure.ofCrash(cause), LostReason.CLOSED, nowNs);
     }
 
+    /**
+     * Makes the client usable again after an error that may have stopped it halfway through a
+     * change. Fails all calls, and reports all tickets as lost. Their holders may still be working,
+     * so the tickets are not released.
+     */
+    public void recover(Failure failure, long nowNs) {
+        boolean wasReady = link.isReady();
+        link.reset();
+        requests.recount();
+        if (wasReady) {
+            connectionLost(failure.text(), nowNs);
+        }
+        opening.settle(failure);
+        ending.refused(failure, nowNs);
+        tickets.endAll(LostReason.CLOSED, true);
+        link.rest(isUndoing() ? nowNs + CLIENT_BACKOFF_MS_MIN * NS_PER_MS : Alarm.NEVER);
+    }
+
+    /**
+     * Takes a time in which the client could not run off its timeouts, and leaves time to read what
+     * has arrived. Leases are unaffected.
+     */
+    public void stalled(long stallNs, long nowNs) {
+        long earliestNs = nowNs + Math.min(stallNs, CLIENT_WAIT_OVERRUN_MS * NS_PER_MS);
+        opening.stalled(stallNs);
+        for (Alarm alarm : deadlines.all()) {
+            long laterNs = Math.max(alarm.dueNs + stallNs, earliestNs);
+            if (alarm instanceof Request request) {
+                ending.postpone(request, laterNs, earliestNs);
+            } else if (alarm == link) {
+                link.postpone(laterNs, nowNs);
+            } else if (!(alarm instanceof HeldTicket)) {
+                deadlines.set(alarm, laterNs);
+            }
+        }
+    }
+
     /** Returns whether a release or cancel request is unanswered. */
     public boolean isUndoing() {
         return requests.isUndoing();

@@ -3,6 +3,7 @@ package io.github.ticketingproject.core;
 import static io.github.ticketingproject.core.Alarm.NEVER;
 
 import java.util.Comparator;
+import java.util.List;
 import java.util.TreeSet;
 
 /** Keeps all deadlines in sorted order, so that the driver needs only one timer. */
@@ -28,6 +29,10 @@ final class Deadlines {
             alarms.remove(alarm);
             alarm.dueNs = NEVER;
         }
+    }
+
+    List<Alarm> all() {
+        return List.copyOf(alarms);
     }
 
     /** Returns the earliest deadline, or NEVER if there is none. */

@@ -110,6 +110,16 @@ final class Ending extends Alarm {
         }
     }
 
+    /** Allows for a stall. The server times a wait for a key, so only its answer needs time. */
+    void postpone(Request request, long laterNs, long earliestNs) {
+        if (request.isAcquire() && request.waitMs != WAIT_MS_TRY) {
+            core.deadlines.set(request, Math.max(request.dueNs, earliestNs));
+        } else {
+            request.boundNs = laterNs;
+            core.deadlines.set(request, laterNs);
+        }
+    }
+
     private void warnOfLongWait(Request request, long nowNs) {
         long waitedS = Math.round((nowNs - request.calledNs) / 1e9);
         String keys = Arguments.quoted(request.shownKeys);
@@ -182,8 +192,9 @@ final class Ending extends Alarm {
     }
 
     /**
-     * Fails all pending calls because the servers rejected this client's secret. Release and cancel
-     * requests stay queued, because any tickets or waiters left on a server must still be removed.
+     * Fails all pending calls, for example because the servers rejected this client's secret.
+     * Release and cancel requests stay queued, because any tickets or waiters left on a server must
+     * still be removed.
      */
     void refused(Failure failure, long nowNs) {
         for (Request request : core.requests.inOrder()) {

@@ -23,6 +23,12 @@ public record Failure(Kind kind, String text, LostReason lostReason, Throwable c
         return new Failure(Kind.CLOSED, "the client has stopped because of " + cause, null, cause);
     }
 
+    /** Creates the failure of the calls that a shortage of memory or threads has interrupted. */
+    public static Failure ofShortage(Throwable cause) {
+        String text = "the client gave up its connection, calls and tickets because of " + cause;
+        return new Failure(Kind.CONNECTION, text, null, cause);
+    }
+
     public TicketingException toException() {
         return new TicketingException(kind, text, lostReason, cause);
     }

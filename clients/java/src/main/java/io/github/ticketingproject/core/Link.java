@@ -190,6 +190,22 @@ final class Link extends Alarm {
         return drop(new Failure(Kind.CONNECTION, text, null, error), nowNs);
     }
 
+    /** Drops the connection in any state, and starts no round. */
+    void reset() {
+        close();
+        state = State.BACKING_OFF;
+    }
+
+    /** Allows for a stall. A back-off is no timeout, so it stays as it is. */
+    void postpone(long laterNs, long nowNs) {
+        if (isReady()) {
+            silence.stalled(nowNs);
+            setSilenceDeadline();
+        } else if (exists() || state == State.RESOLVING) {
+            core.deadlines.set(this, laterNs);
+        }
+    }
+
     /** Closes the link permanently. */
     void close() {
         core.scout.stop();

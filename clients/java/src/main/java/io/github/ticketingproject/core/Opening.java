@@ -19,6 +19,10 @@ final class Opening {
         core.link.start(nowNs);
     }
 
+    void stalled(long stallNs) {
+        untilNs += stallNs;
+    }
+
     boolean isUnderWay() {
         return call != null;
     }

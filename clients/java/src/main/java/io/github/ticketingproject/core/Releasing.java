@@ -28,7 +28,7 @@ final class Releasing {
         boolean isLost = core.tickets.loseIfOver(ticket, nowNs);
         if (ticket.release != null && ticket.release.settled) {
             core.settle(call, null, ticket.releaseFailure);
-        } else if (ticket.release != null) {
+        } else if (ticket.release != null && core.requests.has(ticket.release)) {
             addCall(ticket, call);
             core.link.start(nowNs); // After an auth error, the link may be idle.
         } else if (isLost && (ticket.isGone || core.ending.hasEnded())) {

@@ -55,6 +55,15 @@ final class Requests {
         return undoing > 0;
     }
 
+    boolean has(Request request) {
+        return unanswered.containsKey(request.id);
+    }
+
+    /** Corrects the count after an error that may have come between the table and the count. */
+    void recount() {
+        undoing = (int) unanswered.values().stream().filter(Request::undoes).count();
+    }
+
     /** Queues a request, which is sent as soon as a connection is ready. */
     void issue(Request request, long nowNs) {
         unanswered.put(request.id, request);

@@ -107,7 +107,18 @@ final class Silence {
 
     /** Allows for a timer so late that the client was stopped, with bytes perhaps unread. */
     private boolean excuses(long nowNs) {
-        if (!isLeader || nowNs - dueNs <= earlyNs || excusedSilenceNs == receivedNs) {
+        return isLeader && nowNs - dueNs > earlyNs && excuseOnce(nowNs);
+    }
+
+    /** Leaves time to read before any server is declared dead after a stall. */
+    void stalled(long nowNs) {
+        if (nowNs >= deadNs()) {
+            excuseOnce(nowNs);
+        }
+    }
+
+    private boolean excuseOnce(long nowNs) {
+        if (excusedSilenceNs == receivedNs) {
             return false;
         }
         excusedSilenceNs = receivedNs;

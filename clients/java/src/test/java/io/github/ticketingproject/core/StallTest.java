@@ -1,0 +1,102 @@
+package io.github.ticketingproject.core;
+
+import static io.github.ticketingproject.core.Rig.MS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.ticketingproject.Key;
+import io.github.ticketingproject.LostReason;
+import io.github.ticketingproject.TicketingException.Kind;
+import io.github.ticketingproject.core.Rig.Outcome;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/** Tests the core after its program has stood still, or has run out of memory. */
+class StallTest {
+    private static final Failure SHORTAGE = Failure.ofShortage(new OutOfMemoryError());
+
+    private final Outcome outcome = new Outcome();
+    private Rig rig = new Rig();
+
+    /** Stops the client as the driver sees it: the timer is due within a second, and comes late. */
+    private void stall(long ms) {
+        long armedNs = Math.min(rig.core.nextNs(), rig.nowNs + 1_000 * MS);
+        rig.nowNs += ms * MS;
+        rig.core.stalled(rig.nowNs - armedNs, rig.nowNs);
+        rig.pass(0);
+    }
+
+    /** REQ-HOST-STALL */
+    @Test
+    void aGreetingIsReadAfterAStall() {
+        rig = new Rig("10.0.0.1");
+        stall(3_500);
+        assertFalse(rig.opened.isSettled);
+        rig.welcome();
+        assertTrue(rig.opened.isSettled);
+        assertNull(rig.opened.failure);
+    }
+
+    /** REQ-HOST-STALL */
+    @Test
+    void aSilentServerStillGetsOnlyTheRestOfItsTime() {
+        rig = new Rig("10.0.0.1");
+        stall(60_000);
+        rig.pass(1_999);
+        assertFalse(rig.opened.isSettled);
+        rig.pass(1);
+        assertEquals(Kind.CONNECTION, rig.opened.failure.kind());
+    }
+
+    /** REQ-HOST-STALL */
+    @Test
+    void aGrantIsReadAfterAStall() {
+        for (long waitMs : List.of(0L, 2_000L)) {
+            rig = new Rig();
+            Outcome call = new Outcome();
+            Terms terms = Terms.NONE.withWaitMs(waitMs);
+            Request request = rig.core.acquire(List.of(Key.of("k")), terms, call, rig.nowNs);
+            rig.sent();
+            stall(20_000);
+            rig.reply('A', request.id, 7L, 0);
+            assertNotNull(call.ticket);
+        }
+    }
+
+    /** REQ-HOST-STALL REQ-HOST-EXPIRED */
+    @Test
+    void aLeaseCountsTheStall() {
+        HeldTicket ticket = rig.held(2_000L);
+        assertEquals(LostReason.EXPIRED, ticket.lostReason(rig.nowNs + 2_000 * MS));
+        stall(2_000);
+        assertEquals(LostReason.EXPIRED, ticket.lostReason);
+    }
+
+    /** REQ-HOST-DEATH REQ-BYTES-NOREUSE */
+    @Test
+    void aRecoveryKeepsThePendingReleaseAndCancelsTheWait() {
+        rig.core.release(rig.held(null), null, rig.nowNs);
+        rig.acquire("other", null, outcome);
+        rig.sent();
+        rig.core.recover(SHORTAGE, rig.nowNs);
+        assertEquals(SHORTAGE, outcome.failure);
+        rig.pass(50);
+        rig.welcome();
+        assertEquals(List.of("R 2 7 k", "C 4 3 other"), rig.sent());
+    }
+
+    /** REQ-HOST-DEATH: memory ran out after the reply's request had left the table. */
+    @Test
+    void aReleaseThatAShortageInterruptedCanBeRepeated() {
+        HeldTicket ticket = rig.held(null);
+        rig.core.release(ticket, null, rig.nowNs);
+        rig.core.requests.forget(ticket.release.id);
+        rig.core.recover(SHORTAGE, rig.nowNs);
+        rig.core.release(ticket, outcome, rig.nowNs);
+        rig.welcome();
+        assertEquals(List.of("R 3 7 k"), rig.sent());
+    }
+}
