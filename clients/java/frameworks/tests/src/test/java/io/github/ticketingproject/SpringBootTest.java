@@ -12,13 +12,19 @@ import io.github.ticketingproject.testing.FakeClient;
 import io.micrometer.core.instrument.MeterRegistry;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Optional;
+import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.availability.ApplicationAvailabilityAutoConfiguration;
+import org.springframework.boot.availability.ApplicationAvailability;
+import org.springframework.boot.availability.AvailabilityChangeEvent;
+import org.springframework.boot.availability.LivenessState;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.boot.micrometer.metrics.autoconfigure.CompositeMeterRegistryAutoConfiguration;
 import org.springframework.boot.micrometer.metrics.autoconfigure.MetricsAutoConfiguration;
@@ -54,6 +60,37 @@ class SpringBootTest {
                                         .as("shutdown leaves a working thread its lock")
                                         .isOne();
                             }
+                        });
+    }
+
+    /** REQ-HOST-DEATH */
+    @Test
+    void aJobRunsAgainAfterAShortageAndAnyOtherErrorAsksForARestart() {
+        runner.withConfiguration(
+                        AutoConfigurations.of(ApplicationAvailabilityAutoConfiguration.class))
+                .run(
+                        context -> {
+                            var availability = context.getBean(ApplicationAvailability.class);
+                            AvailabilityChangeEvent.publish(context, LivenessState.CORRECT);
+                            TicketingClient client = context.getBean(TicketingClient.class);
+                            Ticket before = client.acquire("before-shortage");
+                            TestServer.failThread(client, new OutOfMemoryError("a test"));
+                            eventually("lost", () -> before.lostReason().isPresent());
+                            client.ping();
+                            var job =
+                                    new LockConfiguration(
+                                            Instant.now(),
+                                            "after-shortage",
+                                            Duration.ofMinutes(1),
+                                            Duration.ZERO);
+                            context.getBean(LockProvider.class).lock(job).orElseThrow().unlock();
+                            assertThat(availability.getLivenessState())
+                                    .isEqualTo(LivenessState.CORRECT);
+
+                            TestServer.failThread(client, new NoClassDefFoundError("a test"));
+                            eventually(
+                                    "broken",
+                                    () -> availability.getLivenessState() == LivenessState.BROKEN);
                         });
     }
 

@@ -17,9 +17,12 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingClass;
+import org.springframework.boot.availability.AvailabilityChangeEvent;
+import org.springframework.boot.availability.LivenessState;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
 import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.Environment;
@@ -50,10 +53,13 @@ public final class TicketingAutoConfiguration {
     @ConditionalOnMissingBean
     TicketingClient ticketingClient(
             TicketingProperties properties,
+            ApplicationEventPublisher events,
             @Qualifier("ticketingMetrics") ObjectProvider<Consumer<Event>> metrics)
             throws InterruptedException {
         ClientBuilder builder = properties.builder();
         metrics.ifAvailable(builder::onEvent);
+        builder.onFatalError(
+                error -> AvailabilityChangeEvent.publish(events, error, LivenessState.BROKEN));
         return properties.connectFor() == null ? builder.buildLazy() : builder.build();
     }
 

@@ -77,7 +77,7 @@ public class BasicTicketingLock implements Lock {
         }
         usedNs = System.nanoTime();
         try {
-            Acquiring call = new Acquiring(registry.client, limitOf(waitTime));
+            Acquiring call = new Acquiring(registry.client, limitOf(waitTime)).excusingStall();
             Hold hold = registry.holds.get().get(name);
             if (hold == null) {
                 return acquire(call, waitTime, registry.options(ttl));

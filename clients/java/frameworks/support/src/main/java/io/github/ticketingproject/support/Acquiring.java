@@ -25,9 +25,13 @@ public final class Acquiring {
 
     private static final long PING_INTERVAL_NS = TimeUnit.SECONDS.toNanos(1);
 
+    /** If a thread notices its limit later than this, the program could not run. */
+    private static final long STALL_NS = TimeUnit.MILLISECONDS.toNanos(250);
+
     private final TicketingClient client;
-    private final long limitNs;
     private final long beganNs = System.nanoTime();
+    private long limitNs;
+    private boolean excusesStall;
 
     /**
      * Begins a call.
@@ -38,6 +42,17 @@ public final class Acquiring {
     public Acquiring(TicketingClient client, Duration limit) {
         this.client = client;
         limitNs = TimeUnit.NANOSECONDS.convert(limit);
+    }
+
+    /**
+     * Leaves time for the answer if the limit passes while the program can't run. A scheduled tick
+     * must not use this, because its deadline counts all elapsed time.
+     *
+     * @return this call
+     */
+    public Acquiring excusingStall() {
+        excusesStall = true;
+        return this;
     }
 
     /**
@@ -96,6 +111,9 @@ public final class Acquiring {
         try {
             return request.get(leftNs(), TimeUnit.NANOSECONDS);
         } catch (TimeoutException e) {
+            if (leftNs() > 0) {
+                return answer(request);
+            }
             long limitMs = TimeUnit.NANOSECONDS.toMillis(limitNs);
             throw new TicketingException(
                     Kind.CONNECTION, "no answer from a server within " + limitMs + " ms");
@@ -124,7 +142,14 @@ public final class Acquiring {
     }
 
     private long leftNs() {
-        return limitNs - (System.nanoTime() - beganNs);
+        long leftNs = limitNs - (System.nanoTime() - beganNs);
+        if (excusesStall && leftNs < -STALL_NS) {
+            excusesStall = false;
+            long graceNs = Math.min(-leftNs, ANSWER_TIMEOUT.toNanos());
+            limitNs += graceNs - leftNs;
+            return graceNs;
+        }
+        return leftNs;
     }
 
     private Optional<Ticket> awaitGrant(CompletableFuture<Ticket> granted)
