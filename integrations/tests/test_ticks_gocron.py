@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -41,17 +42,41 @@ def build(folder: Path, kind: str, job: str) -> Path:
     return project / "billing"
 
 
+def wait_for(app: Instance, text: str, start: int = 0) -> str:
+    """Wait until the output from `start` onwards has `text`, and return that part of it."""
+    give_up = time.monotonic() + PATIENCE_S
+    while text not in (output := app.output.read_text()[start:]):
+        assert time.monotonic() < give_up, output
+        time.sleep(0.1)
+    return output
+
+
 def test_the_page_is_enough_for_a_new_application(tmp_path: Path) -> None:
     program = build(tmp_path / "app", "locker", blocks("go")[1])
     with ServerProcess() as server:
         app = Instance([str(program)], tmp_path, {"TICKETING_URL": server.url}, tmp_path / "out")
         try:
-            give_up = time.monotonic() + PATIENCE_S
-            while "sending invoices" not in (output := app.output.read_text()):
-                assert time.monotonic() < give_up, output
-                time.sleep(0.1)
+            wait_for(app, "sending invoices")
             app.process.terminate()
             assert app.process.wait(PATIENCE_S) == 0, app.output.read_text()
+        finally:
+            app.kill()
+
+
+def test_a_paused_instance_skips_the_tick_that_it_missed(tmp_path: Path) -> None:
+    program = build(tmp_path / "app", "locker", blocks("go")[1])
+    with ServerProcess() as server:
+        app = Instance([str(program)], tmp_path, {"TICKETING_URL": server.url}, tmp_path / "out")
+        try:
+            wait_for(app, "sending invoices")
+            app.process.send_signal(signal.SIGSTOP)
+            before = len(app.output.read_text())
+            # The pause ends when another instance's hold of the missed tick would be over.
+            period_s = SCHEDULE.period_s
+            time.sleep(period_s - time.time() % period_s + SCHEDULE.hold_s + 0.5)
+            app.process.send_signal(signal.SIGCONT)
+            output = wait_for(app, "sending invoices", before)
+            assert "late" in output.partition("sending invoices")[0], output
         finally:
             app.kill()
 

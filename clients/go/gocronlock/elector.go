@@ -18,6 +18,7 @@ type Elector struct {
 	name        string
 	holdAtLeast time.Duration
 	options     Options
+	ticks       ticks
 
 	open      context.Context // Close cancels it.
 	stop      context.CancelFunc
@@ -69,8 +70,17 @@ func NewElectorWithHold(client *ticketing.Client, name string, holdAtLeast time.
 
 // IsLeader returns nil if this instance holds the key or can acquire it. It fails like [Locker.Lock].
 func (e *Elector) IsLeader(ctx context.Context) error {
-	return e.options.explain(ctx, e.name, promptly(ctx, e.holdAtLeast, e.lead))
+	e.mu.Lock()
+	due, leads := time.Now(), e.leads()
+	e.mu.Unlock()
+	if !leads { // gocron doesn't say which job is asking.
+		due = e.ticks.dueAt(func(gocron.Job) bool { return true })
+	}
+	return e.options.explain(ctx, e.name, promptly(ctx, e.holdAtLeast, due, e.lead))
 }
+
+// leads reports whether the leader's ticket is held. The caller must hold mu.
+func (e *Elector) leads() bool { return e.ticket != nil && e.ticket.Remaining() > 0 }
 
 // lead acquires the key if necessary, and begins a minimum hold.
 func (e *Elector) lead(ctx context.Context) error {
@@ -95,7 +105,7 @@ func (e *Elector) lead(ctx context.Context) error {
 func (e *Elector) join() (*ticketing.Ticket, *attempt) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.ticket != nil && e.ticket.Remaining() > 0 {
+	if e.leads() {
 		return e.ticket, nil
 	}
 	if e.campaign == nil {

@@ -19,9 +19,9 @@ import (
 )
 
 // ErrUnavailable means that a job was skipped although no other instance may be running it: the
-// server is unreachable, has paused its grants, or has refused the request. The error wraps the
-// client's error, if there is one. It never matches [ticketing.ErrHeld], which is the ordinary
-// reason for skipping a job.
+// server is unreachable, has paused its grants or has refused the request, or the tick is late. The
+// error wraps the client's error, if there is one. It never matches [ticketing.ErrHeld], which is
+// the ordinary reason for skipping a job.
 var ErrUnavailable = errors.New("gocronlock: the lock is unavailable")
 
 // Options configures a Locker or an Elector. The zero value is ready to use.

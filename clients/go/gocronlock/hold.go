@@ -14,15 +14,18 @@ import (
 // the lease runs out. The server counts a lease that runs out as a sign of a crash.
 const releaseMargin = 2 * time.Second
 
-// promptly calls ask with a time limit of half the minimum hold, or a second if that is longer. By
-// the time of a later answer, another instance may have run the same tick and ended its hold.
-// Without a hold, only the client's reply timeout applies.
-func promptly(ctx context.Context, hold time.Duration, ask func(context.Context) error) error {
+// promptly calls ask with a time limit of half the minimum hold, or a second if that is longer,
+// counted from began. By the time of a later answer, another instance may have run the same tick
+// and ended its hold. Without a hold, only the client's reply timeout applies.
+func promptly(ctx context.Context, hold time.Duration, began time.Time, ask func(context.Context) error) error {
 	if hold <= 0 {
 		return ask(ctx)
 	}
-	limit, began := max(hold/2, time.Second), time.Now()
-	limited, cancel := context.WithTimeout(ctx, limit)
+	limit := max(hold/2, time.Second)
+	if late := time.Since(began); late > limit {
+		return fmt.Errorf("the tick is %v late, so another instance may have run it", late.Round(time.Millisecond))
+	}
+	limited, cancel := context.WithDeadline(ctx, began.Add(limit))
 	defer cancel()
 	err := ask(limited)
 	// A process that was paused may see the answer before it sees the timeout.

@@ -18,6 +18,7 @@ type Locker struct {
 	client      *ticketing.Client
 	holdAtLeast time.Duration
 	options     Options
+	ticks       ticks
 	running     sync.Map      // Maps a job's name to its *lock until Unlock, even if the ticket is lost.
 	unnamed     sync.Map      // The default names that have been warned about.
 	users       users         // Calls of Lock, running jobs and holds.
@@ -44,7 +45,8 @@ func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	}
 	l.warnIfUnnamed(ctx, name)
 	held := &lock{locker: l, name: name}
-	err := promptly(ctx, l.holdAtLeast, func(ctx context.Context) (err error) {
+	due := l.ticks.dueAt(func(job gocron.Job) bool { return job.Name() == name })
+	err := promptly(ctx, l.holdAtLeast, due, func(ctx context.Context) (err error) {
 		if held.ticket, err = tryAcquire(ctx, l.client, name); err != nil {
 			return err
 		}
