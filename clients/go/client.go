@@ -3,7 +3,6 @@ package ticketing
 import (
 	"cmp"
 	"context"
-	"sync"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
@@ -193,16 +192,27 @@ func (c *Client) Ping(ctx context.Context) error {
 	return err
 }
 
-// spareCalls holds calls for reuse. Put one back only after receiving its result, because an
-// abandoned call may still get one.
-var spareCalls = sync.Pool{New: func() any { return newCall() }}
+func (d *driver) takeCall() *call {
+	if d.spareCalls == nil {
+		return newCall()
+	}
+	return d.spareCalls.Get().(*call)
+}
+
+// recycle takes a call back. Its result must have been received, because an abandoned call may
+// still get one.
+func (d *driver) recycle(done *call) {
+	if d.spareCalls != nil {
+		d.spareCalls.Put(done)
+	}
+}
 
 // wait starts a call and waits for its result. If the context is done first, the call is abandoned.
 func (d *driver) wait(ctx context.Context, start func(*core, *call, int64) (*request, error)) (outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return outcome{}, err
 	}
-	waiting := spareCalls.Get().(*call)
+	waiting := d.takeCall()
 	var r *request
 	var err error
 	d.do(func(c *core, nowNs int64) { r, err = start(c, waiting, nowNs) })
@@ -211,7 +221,7 @@ func (d *driver) wait(ctx context.Context, start func(*core, *call, int64) (*req
 	}
 	select {
 	case result := <-waiting.done:
-		spareCalls.Put(waiting)
+		d.recycle(waiting)
 		return result, result.err
 	case <-ctx.Done():
 		d.do(func(c *core, nowNs int64) { c.abandon(r, nowNs) })

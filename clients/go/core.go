@@ -40,6 +40,8 @@ type core struct {
 	// The link and its scout share the numbers of connections and hellos.
 	serials uint64
 	hellos  uint32
+	// stalledNs is the total time in which the client could not run.
+	stalledNs int64
 
 	closeAlarm    alarm
 	opening       *call

@@ -1,6 +1,7 @@
 package ticketing
 
 import (
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,6 +68,14 @@ func wholeMs(name string, value time.Duration) (uint32, error) {
 		return 0, invalid("%s is %v: the limit is %v", name, value, wire.WaitMsMax*time.Millisecond)
 	}
 	return uint32((value + time.Millisecond - 1) / time.Millisecond), nil
+}
+
+// timeoutMs is like wholeMs, but accepts the largest duration, which means "no limit".
+func timeoutMs(name string, value time.Duration) (uint32, error) {
+	if value == math.MaxInt64 {
+		return wire.WaitMsForever, nil
+	}
+	return wholeMs(name, value)
 }
 
 func leaseMs(value time.Duration) (uint32, error) {

@@ -59,7 +59,7 @@ func (a acquireOptions) applyTo(r *request) {
 // acquire starts an acquire request for one or more keys. A call that fails immediately does not
 // consume a request id.
 func (c *core) acquire(keys []string, options acquireOptions, waiting *call, nowNs int64) (*request, error) {
-	r := newRequest(wire.OpAcquire, waiting, nowNs)
+	r := c.newRequest(wire.OpAcquire, waiting, nowNs)
 	var err error
 	if r.keys, r.shownKeys, err = wireSet(keys, c.settings.keyPrefix); err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (c *core) adopt(reference string, options acquireOptions, waiting *call, no
 	if err != nil {
 		return nil, err
 	}
-	r := newRequest(wire.OpExtend, waiting, nowNs)
+	r := c.newRequest(wire.OpExtend, waiting, nowNs)
 	r.purpose, r.token = forAdopting, token
 	r.keys = []string{key}
 	r.shownKeys = r.keys
@@ -137,7 +137,7 @@ func (c *core) inspect(key string, waiting *call, nowNs int64) (*request, error)
 	if err = cmp.Or(err, c.checkOpen()); err != nil {
 		return nil, err
 	}
-	r := newRequest(wire.OpInspect, waiting, nowNs)
+	r := c.newRequest(wire.OpInspect, waiting, nowNs)
 	r.id, r.keys = c.requests.takeID(), []string{sent}
 	r.frame = wire.InspectFrame(r.id, sent)
 	c.setReplyBound(r)
@@ -151,7 +151,7 @@ func (c *core) ping(waiting *call, nowNs int64) (*request, error) {
 	if err := c.checkOpen(); err != nil {
 		return nil, err
 	}
-	r := newRequest(wire.OpPing, waiting, nowNs)
+	r := c.newRequest(wire.OpPing, waiting, nowNs)
 	r.id = c.requests.takeID()
 	r.frame = wire.PingFrame(r.id)
 	c.setReplyBound(r)

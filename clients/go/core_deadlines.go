@@ -38,6 +38,13 @@ func (d *deadlines) set(a *alarm, owner any, dueNs int64) {
 	}
 }
 
+// postpone moves an alarm, if it is set.
+func (d *deadlines) postpone(a *alarm, byNs int64) {
+	if a.place != 0 {
+		d.set(a, a.owner, a.dueNs+byNs)
+	}
+}
+
 // clear cancels an alarm.
 func (d *deadlines) clear(a *alarm) {
 	if a.place != 0 {

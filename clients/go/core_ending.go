@@ -59,7 +59,7 @@ func (c *core) refuseIfTooNew(r *request, nowNs int64) {
 }
 
 func (c *core) sendCancel(acquire *request, nowNs int64) {
-	r := newRequest(wire.OpCancel, nil, nowNs)
+	r := c.newRequest(wire.OpCancel, nil, nowNs)
 	r.id = c.requests.takeID()
 	r.acquireID, r.leaseMs = acquire.id, acquire.leaseMs
 	r.frame = wire.CancelFrame(r.id, acquire.id, acquire.keys[0])
@@ -81,16 +81,16 @@ func (c *core) requestDue(r *request, nowNs int64) {
 		}
 		r.warnNs = never
 	}
-	switch {
-	case nowNs < r.boundNs:
-		c.deadlines.set(&r.alarm, r, min(r.boundNs, r.warnNs))
+	switch boundNs := c.withStalls(r, r.boundNs); {
+	case nowNs < boundNs:
+		c.deadlines.set(&r.alarm, r, min(boundNs, r.warnNs))
 	case r.op == wire.OpRelease:
 		c.warn("the release of %s is not answered yet: it stays queued", quoted(r.ticket.shownKeys))
 		c.giveUp(r, nil, nowNs)
 	case !acquires.has(r.op) || r.waitMs == wire.WaitMsTry:
 		c.giveUp(r, c.noReply(), nowNs)
 	case !c.endWaitIfOver(r, nowNs):
-		c.deadlines.set(&r.alarm, r, r.boundNs+wire.ClientWaitOverrunMs*nsPerMs)
+		c.deadlines.set(&r.alarm, r, boundNs+wire.ClientWaitOverrunMs*nsPerMs)
 	}
 }
 
@@ -117,7 +117,7 @@ func (c *core) endWaitIfOver(r *request, nowNs int64) bool {
 	if c.link.ready() {
 		overrunNs = wire.ClientWaitOverrunMs * nsPerMs
 	}
-	if nowNs < r.boundNs+overrunNs {
+	if nowNs < c.withStalls(r, r.boundNs+overrunNs) {
 		return false
 	}
 	if c.settings.observed {

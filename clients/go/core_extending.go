@@ -11,7 +11,7 @@ import (
 // extend starts a caller-initiated lease extension. If the ticket already has an extend request in
 // flight, the new request is queued behind it.
 func (d *ticketDesk) extend(t *heldTicket, leaseMs uint32, c *call, nowNs int64) *request {
-	r := newRequest(wire.OpExtend, c, nowNs)
+	r := d.core.newRequest(wire.OpExtend, c, nowNs)
 	r.ticket, r.leaseMs = t, leaseMs
 	if err := d.notUsable(t, nowNs); err != nil {
 		d.core.requests.fail(r, err)
@@ -46,7 +46,7 @@ func (d *ticketDesk) extendByItself(t *heldTicket, nowNs int64) {
 }
 
 func (d *ticketDesk) sendExtend(t *heldTicket, leaseMs uint32, why purpose, nowNs int64) {
-	r := newRequest(wire.OpExtend, nil, nowNs)
+	r := d.core.newRequest(wire.OpExtend, nil, nowNs)
 	r.ticket, r.leaseMs, r.purpose = t, leaseMs, why
 	d.issueExtend(t, r, nowNs)
 }
@@ -135,7 +135,7 @@ func (d *ticketDesk) extendSettled(t *heldTicket, nowNs int64) {
 			continue
 		}
 		err := d.notUsable(t, nowNs)
-		if err == nil && nowNs >= r.calledNs+d.core.settings.replyTimeoutNs {
+		if err == nil && nowNs >= d.core.withStalls(r, r.calledNs+d.core.settings.replyTimeoutNs) {
 			err = replyTimeout("an earlier extend was not answered in time")
 		}
 		if err != nil {

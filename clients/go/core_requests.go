@@ -70,6 +70,8 @@ type request struct {
 	// boundNs is the request's client-side deadline. If the request is still pending at warnNs, the
 	// client logs a warning.
 	boundNs, warnNs int64
+	// stalledBeforeNs is the core's stalledNs at the call. Later stalls prolong boundNs.
+	stalledBeforeNs int64
 	keys, shownKeys []string
 	waitMs, leaseMs uint32
 	autoExtend      bool
@@ -82,8 +84,8 @@ type request struct {
 	acquireID uint64
 }
 
-func newRequest(op byte, c *call, nowNs int64) *request {
-	return &request{op: op, call: c, calledNs: nowNs, boundNs: never, warnNs: never}
+func (c *core) newRequest(op byte, waiting *call, nowNs int64) *request {
+	return &request{op: op, call: waiting, calledNs: nowNs, stalledBeforeNs: c.stalledNs, boundNs: never, warnNs: never}
 }
 
 // requestTable tracks the unanswered requests.

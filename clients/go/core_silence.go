@@ -27,6 +27,8 @@ type silence struct {
 	returnedNs int64
 	// excusedSilenceNs is the beginning of the silence in which a late timer was last allowed for.
 	excusedSilenceNs int64
+	// The client could not run for stalledNs of the silence that began at stalledSilenceNs.
+	stalledSilenceNs, stalledNs int64
 }
 
 func newSilence(w welcome, nowNs int64) silence {
@@ -85,7 +87,24 @@ func (s *silence) excuses(nowNs int64) bool {
 	return true
 }
 
-func (s *silence) deadNs() int64 { return s.receivedNs + wire.SilenceKeepalives*s.keepaliveNs }
+// stalled takes time in which the client could not run out of the server's silence.
+func (s *silence) stalled(lostNs int64) {
+	if s.stalledSilenceNs != s.receivedNs {
+		s.stalledSilenceNs, s.stalledNs = s.receivedNs, 0
+	}
+	s.stalledNs += lostNs
+	if s.pingedNs != never {
+		s.pingedNs += lostNs
+	}
+}
+
+func (s *silence) deadNs() int64 {
+	deadNs := s.receivedNs + wire.SilenceKeepalives*s.keepaliveNs
+	if s.stalledSilenceNs == s.receivedNs {
+		deadNs += s.stalledNs
+	}
+	return deadNs
+}
 
 func (s *silence) pingNs() int64 {
 	if s.pingedNs != never {

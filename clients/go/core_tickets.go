@@ -351,7 +351,7 @@ func (d *ticketDesk) sendRelease(t *heldTicket, nowNs int64) {
 			t.extending = unanswered
 		}
 	}
-	r := newRequest(wire.OpRelease, nil, nowNs)
+	r := d.core.newRequest(wire.OpRelease, nil, nowNs)
 	r.ticket, r.leaseMs = t, t.leaseMs
 	t.release = r
 	r.id = d.core.requests.takeID()

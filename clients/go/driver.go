@@ -29,11 +29,16 @@ type driver struct {
 	log       *logQueue
 	hook      *eventHook // nil if there is no listener.
 
+	// spareCalls holds calls for reuse. It is nil in a fake, because a test may use one in several
+	// bubbles of testing/synctest, and a call's channel belongs to the bubble that made it.
+	spareCalls *sync.Pool
+
 	mu      sync.Mutex
 	core    *core
 	conn    *connection
 	scout   *connection
 	armedNs int64 // When the timer goroutine next wakes up.
+	stalls  stallWatch
 	// fakeServer replaces the connection and answers the core's requests. It is set only for fake
 	// clients and tickets.
 	fakeServer func(c *core, nowNs int64)
@@ -69,6 +74,7 @@ func newDriver(settings *coreSettings, t transport, logger *slog.Logger, onEvent
 	d := &driver{
 		transport: t, log: &logQueue{logger: logger}, core: newCore(settings), armedNs: never,
 		rearm: make(chan struct{}, 1), over: make(chan struct{}), letOthersRun: letOthersRun,
+		stalls: stallWatch{expectedNs: never}, spareCalls: &sync.Pool{New: func() any { return newCall() }},
 	}
 	if onEvent != nil {
 		d.hook = newEventHook(onEvent, d.log)
@@ -83,6 +89,9 @@ func newDriver(settings *coreSettings, t transport, logger *slog.Logger, onEvent
 func (d *driver) do(enter func(c *core, nowNs int64)) {
 	d.mu.Lock()
 	nowNs := clockNs()
+	if d.stalls.isLate(nowNs) { // This comes first, so that the stall prolongs no later timeout.
+		d.core.stalled(d.stalls.take(nowNs))
+	}
 	enter(d.core, nowNs)
 	if d.fakeServer != nil {
 		d.fakeServer(d.core, nowNs)
@@ -91,7 +100,7 @@ func (d *driver) do(enter func(c *core, nowNs int64)) {
 	if len(d.core.link.outgoing) > 0 && d.conn != nil {
 		signal(d.conn.wake)
 	}
-	d.arm()
+	d.arm(nowNs)
 	d.mu.Unlock()
 	if toDeliver {
 		d.deliver()
@@ -99,9 +108,9 @@ func (d *driver) do(enter func(c *core, nowNs int64)) {
 }
 
 // arm wakes the timer goroutine if the next deadline has become earlier. The caller must hold mu.
-func (d *driver) arm() {
-	if next := d.core.deadlines.nextNs(); next < d.armedNs {
-		d.armedNs = next
+func (d *driver) arm(nowNs int64) {
+	if next := d.core.deadlines.nextNs(); next < d.armedNs && d.rearm != nil {
+		d.armedNs, d.stalls.expectedNs = next, min(d.stalls.expectedNs, nowNs)
 		signal(d.rearm)
 	}
 }
@@ -215,6 +224,7 @@ func (d *driver) watchTime() {
 			} else {
 				sleep = max(0, time.Duration(d.armedNs-nowNs))
 			}
+			d.stalls.expectedNs = max(d.armedNs, nowNs)
 		})
 		timer.Reset(sleep)
 	}
@@ -360,8 +370,9 @@ func (d *driver) write(c *connection) {
 		output = output[:0]
 		d.mu.Lock()
 		if d.conn == c {
-			output = d.core.requests.appendOutput(output, clockNs())
-			d.arm()
+			nowNs := clockNs()
+			output = d.core.requests.appendOutput(output, nowNs)
+			d.arm(nowNs)
 		} else {
 			output, c.hello = c.hello, nil
 		}

@@ -60,3 +60,29 @@ func TestABusyProcessStillGivesUpOnASilentServer(t *testing.T) {
 		t.Fatalf("the client did not close the connection: %d bytes, %v", n, err)
 	}
 }
+
+// REQ-HOST-STALL: holding the driver's lock stops all its goroutines, as a stop of the process does.
+func TestAStallIsNotBlamedOnTheServer(t *testing.T) {
+	slow(t)
+	for name, stall := range map[string]time.Duration{"greeting": 4 * time.Second, "reply": 3 * unit} {
+		t.Run(name, func(t *testing.T) {
+			client, err := NewClient(sharedServer(t).url, ReplyTimeout(2*unit))
+			must(t, err)
+			defer client.Close()
+			result := newCall()
+			if name == "reply" {
+				must(t, client.Ping(testContext(t)))
+			}
+			client.driver.do(func(c *core, nowNs int64) {
+				if name == "reply" {
+					_, err = c.ping(result, nowNs)
+				} else {
+					c.open(result, nowNs)
+				}
+				time.Sleep(stall)
+			})
+			must(t, err)
+			must(t, (<-result.done).err)
+		})
+	}
+}

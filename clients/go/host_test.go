@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"runtime"
 	"sync"
@@ -151,6 +152,14 @@ func TestCallersThatShareAKeyLogNothing(t *testing.T) {
 }
 
 // The fake refuses what the real client refuses, and releases on every way out of a body.
+func TestTheLongestDurationMeansNoLimit(t *testing.T) {
+	c := sharedServer(t).dial(ConnectFor(math.MaxInt64), ReplyTimeout(math.MaxInt64))
+	ticket, err := c.Acquire(testContext(t), keyOf(t), WaitTimeout(math.MaxInt64))
+	must(t, err)
+	expect(t, ticket.Extend(testContext(t), math.MaxInt64), ErrInvalidArgument)
+	must(t, ticket.Release(testContext(t)))
+}
+
 func TestTheFakeAndTheRealClientAgree(t *testing.T) {
 	fake, _ := FakeClient()
 	for name, c := range map[string]*Client{"real": sharedServer(t).dial(), "fake": fake} {

@@ -82,10 +82,10 @@ func Lease(lease time.Duration) LeaseOption {
 }
 
 // WaitTimeout sets how long to wait for the key, rounded up to whole milliseconds. If it is 0, the
-// call does not wait. By default, there is no timeout.
+// call does not wait. By default, and with math.MaxInt64, there is no timeout.
 func WaitTimeout(wait time.Duration) AcquireOption {
 	return acquireOption(func(o *acquireOptions) error {
-		ms, err := wholeMs("the wait timeout", wait)
+		ms, err := timeoutMs("the wait timeout", wait)
 		o.wait = &ms
 		return err
 	})
@@ -198,19 +198,20 @@ func Fingerprint(fingerprint []byte) Option {
 }
 
 // ConnectFor sets how long [Dial] keeps trying to connect. By default, each endpoint is tried once.
+// math.MaxInt64 means the longest time, about 49 days.
 func ConnectFor(duration time.Duration) Option {
 	return option(func(o *dialOptions) error {
-		_, err := wholeMs("ConnectFor", duration)
-		o.connectFor = duration
+		ms, err := timeoutMs("ConnectFor", duration)
+		o.connectFor = time.Duration(ms) * time.Millisecond
 		return err
 	})
 }
 
 // ReplyTimeout sets how long a TryAcquire, Extend, Release, Adopt, Inspect or Ping call waits for a
-// reply. The default is 10 seconds.
+// reply. The default is 10 seconds. math.MaxInt64 means the longest time, about 49 days.
 func ReplyTimeout(timeout time.Duration) Option {
 	return option(func(o *dialOptions) error {
-		ms, err := wholeMs("ReplyTimeout", timeout)
+		ms, err := timeoutMs("ReplyTimeout", timeout)
 		if err == nil && ms == 0 {
 			err = invalid("ReplyTimeout must be greater than 0")
 		}

@@ -55,7 +55,7 @@ func newFakeDriver() (*driver, *fakeServer) {
 	server := &fakeServer{holders: make(map[string][]wire.Holder)}
 	d := &driver{
 		core: newCore(&coreSettings{}), log: &logQueue{logger: slog.New(slog.DiscardHandler)}, armedNs: never,
-		fakeServer: server.answerAll, over: make(chan struct{}),
+		stalls: stallWatch{expectedNs: never}, fakeServer: server.answerAll, over: make(chan struct{}),
 	}
 	d.core.link.state, d.core.link.version = ready, wire.ProtocolVersion
 	return d, server

@@ -165,12 +165,12 @@ func (t *Ticket) listen(ended func(err error)) (stop func()) {
 // nil and the request stays queued. The context limits only how long the call waits: the release
 // goes ahead even if the context is already done.
 func (t *Ticket) Release(ctx context.Context) error {
-	released := spareCalls.Get().(*call)
+	released := t.driver.takeCall()
 	t.driver.do(func(c *core, nowNs int64) { c.tickets.releaseTicket(t.held, released, nowNs) })
 	t.cleanup.Stop() // It would keep the ticket's records alive for another collection.
 	select {
 	case result := <-released.done:
-		spareCalls.Put(released)
+		t.driver.recycle(released)
 		return result.err
 	case <-ctx.Done():
 		return cmp.Or(t.Err(), ctx.Err())

@@ -108,6 +108,22 @@ func TestTLS(t *testing.T) {
 	expect(t, err, ErrConnection)
 }
 
+func TestTLSWithAnUnderscoreInTheName(t *testing.T) {
+	slow(t)
+	ca := newAuthority(t)
+	cert, key := ca.sign("lock_server", time.Now().Add(time.Hour))
+	s := startServer(t, nil, "--tls-cert", cert, "--tls-key", key)
+	onLoopback := option(func(o *dialOptions) error {
+		o.lookUp = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
+		return nil
+	})
+	url := strings.Replace(s.url, "127.0.0.1", "lock_server", 1)
+	c, err := Dial(testContext(t), url, onLoopback, ConnectFor(patience), TLS(&tls.Config{RootCAs: ca.pool}))
+	must(t, err)
+	defer c.Close()
+	expectPair(t, c)
+}
+
 func TestTLSWithAnExpiredCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	cert, key := ca.sign("127.0.0.1", time.Now().Add(-time.Hour))

@@ -1,0 +1,73 @@
+package ticketing
+
+import (
+	"testing"
+	"time"
+)
+
+func (r *rig) stall(d time.Duration) {
+	r.now += int64(d)
+	r.core.stalled(int64(d))
+	r.core.onTime(r.now)
+	r.run()
+}
+
+// REQ-HOST-STALL
+func TestTheGreetingKeepsTheTimeThatItHadLeft(t *testing.T) {
+	r := newRig(t)
+	r.pass(time.Second)
+	r.stall(time.Minute)
+	r.pass(2*time.Second - 1)
+	r.waits(r.opened)
+	r.pass(1)
+	r.failedWith(r.opened, ErrConnection)
+}
+
+// REQ-HOST-STALL
+func TestAReplyKeepsTheTimeThatItHadLeftAndALaterCallGetsNoMore(t *testing.T) {
+	r := readyRig(t)
+	_, before := r.acquire(waiting(1000, 0), "a")
+	_, queued := r.acquire(waiting(1000, 9000), "b")
+	r.stall(time.Minute)
+	_, after := r.acquire(waiting(1000, 0), "c")
+	r.pass(10*time.Second - 1)
+	for _, c := range []*call{before, queued, after} {
+		r.waits(c)
+	}
+	r.pass(1)
+	r.failedWith(before, ErrConnection)
+	r.failedWith(queued, ErrTimeout)
+	r.failedWith(after, ErrConnection)
+}
+
+// REQ-HOST-STALL REQ-HOST-EXPIRED
+func TestAStallEndsALeaseButNotTheConnection(t *testing.T) {
+	r := readyRig(t)
+	ticket := r.hold("k", 5000, 9)
+	r.stall(time.Minute)
+	if ticket.state != lost {
+		t.Fatal("the ticket is", ticket.state)
+	}
+	if r.pass(15*time.Second - 1); len(r.disconnects) != 0 {
+		t.Fatal("the stall was counted as the server's silence")
+	}
+	if r.pass(1); len(r.disconnects) != 1 {
+		t.Fatal("the silent connection was kept")
+	}
+}
+
+// REQ-HOST-STALL
+func TestRepeatedStallsGetAGraceOnlyOncePerSecondOfRunning(t *testing.T) {
+	var watch stallWatch
+	now, graces := int64(1000*nsPerS), 0
+	for range 25 {
+		watch.expectedNs = now + 100*nsPerMs
+		now = watch.expectedNs + 5*nsPerS
+		if watch.take(now) > 5*nsPerS {
+			graces++
+		}
+	}
+	if graces != 3 {
+		t.Fatal(graces)
+	}
+}
