@@ -78,6 +78,8 @@ def test_a_scout_tries_the_other_addresses_of_a_name_first() -> None:
 def test_a_late_timer_is_allowed_for_only_once() -> None:
     """REQ-ALIVE-STOPPED"""
     rig = at_leader()
+    rig.at(2)
+    assert rig.names() == ["ping"]
     for disconnects in ([], [rig.serial]):
         rig.jump(7)
         rig.core.on_time(rig.now)

@@ -152,3 +152,40 @@ def test_an_exit_reconnects_to_deliver_a_release(api: str) -> None:
     with ScriptedServer(script) as scripted:
         run_program(LEAVING[api], scripted.url, prelude=PRELUDE)
     assert releases.get_nowait() == 7
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        """
+        client = connect(lease=3600)
+        threading.Thread(target=client.acquire, args=["dropped"]).start()
+        """,
+        """
+        import asyncio, ticketing
+        client = ticketing.connect(lazy=True, lease=3600)
+        async def job(granted):
+            ticket = await client.acquire("dropped")
+            granted.set()
+            await asyncio.sleep(LONG)
+        async def main():
+            granted = asyncio.Event()
+            asyncio.create_task(job(granted))
+            await granted.wait()
+        asyncio.run(main())
+        """,
+        """
+        import asyncio, ticketing
+        client = ticketing.connect(lazy=True, lease=3600)
+        async def main():
+            await client.acquire("dropped")
+        asyncio.run(main())
+        """,
+    ],
+    ids=["thread", "cancelled task", "main task"],
+)
+def test_an_exit_releases_a_dropped_ticket(program: str) -> None:
+    """REQ-SHUT-EXIT: the client is a global that nobody closes."""
+    with ServerThread() as server:
+        run_program(program, server.url, prelude=PRELUDE)
+        assert held(server, "dropped") == []

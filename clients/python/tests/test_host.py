@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
+import os
+import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from unittest.mock import Mock
 
 import pytest
 import ticketing.sync
@@ -13,6 +19,7 @@ from conftest import LONG
 from programs import run_program
 from test_asyncio import run
 from ticketing import ClosedError, LostReason
+from ticketing._core.core import ClientCore
 from ticketing._core.requests import RequestTable
 from ticketing_server.testing import ServerThread
 
@@ -50,7 +57,7 @@ def break_replies(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def fail(*arguments: object) -> None:
         answered(*arguments)  # type: ignore[arg-type]
-        raise MemoryError
+        raise KeyError
 
     monkeypatch.setattr(RequestTable, "answered", fail)
 
@@ -63,7 +70,7 @@ def test_the_death_of_the_thread_fails_all_calls(monkeypatch: pytest.MonkeyPatch
         for _ in range(2):
             with pytest.raises(ClosedError) as raised:
                 client.ping()
-            assert isinstance(raised.value.__cause__, MemoryError)
+            assert isinstance(raised.value.__cause__, KeyError)
         assert ticket.wait_lost(LONG) is LostReason.CLOSED
 
 
@@ -78,11 +85,120 @@ def test_an_error_on_the_event_loop_fails_all_calls(monkeypatch: pytest.MonkeyPa
             for call in (client.ping(), waiting, client.ping()):
                 with pytest.raises(ClosedError) as raised:
                     await call
-                assert isinstance(raised.value.__cause__, MemoryError)
+                assert isinstance(raised.value.__cause__, KeyError)
             assert await ticket.wait_lost() is LostReason.CLOSED
 
     with ServerThread() as server:
         run(main, server.url)
+
+
+@pytest.mark.parametrize("part", [(RequestTable, "answered"), (RequestTable, "issue")])
+def test_a_blocking_client_serves_new_calls_after_memory_ran_out(part: tuple[type, str]) -> None:
+    """REQ-HOST-DEATH: the first attempt to report the loss has no memory either."""
+    crash = ClientCore.crash
+
+    def fail_once(*_: object) -> None:
+        patch.setattr(ClientCore, "crash", crash)
+        raise MemoryError
+
+    with ServerThread() as server, ticketing.sync.connect(server.url) as client:
+        ticket = client.acquire("old", lease=3600)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(*part, Mock(side_effect=MemoryError))
+            patch.setattr(ClientCore, "crash", fail_once)
+            with pytest.raises(ClosedError, match="MemoryError"):
+                client.ping()
+        assert ticket.wait_lost(LONG) is LostReason.CLOSED
+        client.acquire("new").release()
+
+
+@pytest.mark.parametrize("part", [(RequestTable, "answered"), (RequestTable, "issue")])
+def test_an_asyncio_client_serves_new_calls_after_memory_ran_out(part: tuple[type, str]) -> None:
+    """REQ-HOST-DEATH"""
+
+    async def main(url: str) -> None:
+        async with ticketing.connect(url) as client:
+            ticket = await client.acquire("old", lease=3600)
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(*part, Mock(side_effect=MemoryError))
+                with pytest.raises((ClosedError, MemoryError)):
+                    await client.acquire("failed")
+            assert ticket.lost_reason is LostReason.CLOSED
+            async with client.acquire("new"):
+                pass
+        with pytest.raises(ClosedError):
+            await client.ping()
+
+    with ServerThread() as server:
+        run(main, server.url)
+
+
+def test_a_client_serves_new_calls_after_threads_ran_out(server: ServerThread) -> None:
+    """REQ-HOST-DEATH"""
+    with ticketing.sync.connect(server.url, lazy=True) as client:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(threading.Thread, "start", Mock(side_effect=RuntimeError("no thread")))
+            with pytest.raises(RuntimeError, match="no thread"):
+                client.ping()
+        client.ping()
+
+
+def test_callers_that_fill_the_default_executor_get_their_tickets(server: ServerThread) -> None:
+    """REQ-HOST-APART: not even the lookup of a name needs one of the program's threads."""
+
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_default_executor(ThreadPoolExecutor(2))
+
+        async def work() -> None:
+            async with client.acquire("k"):
+                pass
+
+        def block() -> None:
+            asyncio.run_coroutine_threadsafe(work(), loop).result(LONG)
+
+        url = f"ticketing://localhost:{server.address[1]}"
+        async with ticketing.connect(url, lazy=True) as client:
+            await asyncio.gather(*(asyncio.to_thread(block) for _ in range(20)))
+
+    run(main)
+
+
+def test_a_frozen_clock_stops_no_timeout(server: ServerThread) -> None:
+    """Tools such as freezegun replace `time.monotonic` in a user's tests."""
+    with ThreadPoolExecutor() as pool, ticketing.sync.connect(server.url) as client:
+        ticket = client.acquire("k")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(time, "monotonic", lambda: 1.0)
+            waiting = pool.submit(ticket.wait_lost, 0.01)
+            assert waiting.exception(LONG) is None
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+def test_a_forked_child_sees_the_end_of_its_parents_lease(server: ServerThread) -> None:
+    """REQ-HOST-EXPIRED: even after the child has tried to use the ticket."""
+    program = """
+        import contextlib, os, ticketing.sync
+        from ticketing import _ticket_facts
+
+        with ticketing.sync.connect() as client, client.acquire("k") as ticket:
+            if os.fork() == 0:
+                later = _ticket_facts.now_ns() + 31 * 10**9
+                _ticket_facts.now_ns = lambda: later
+                print(ticket.is_lost, ticket.remaining)
+                with contextlib.suppress(ticketing.ClosedError):
+                    ticket.wait_lost()
+                print(ticket.is_lost, ticket.remaining, flush=True)
+                os._exit(0)
+            os.wait()
+    """
+    assert run_program(program, server.url).stdout == "True 0.0\n" * 2
+
+
+@pytest.mark.parametrize("no_limit", [math.inf, sys.maxsize, timedelta.max])
+def test_the_error_for_an_endless_wait_names_the_way_to_ask_for_it(no_limit: float) -> None:
+    with pytest.raises(ticketing.InvalidArgumentError, match=r"use ticketing\.FOREVER"):
+        ticketing.sync.connect(lazy=True, wait_timeout=no_limit)
 
 
 def test_threads_that_share_a_key_log_nothing(

@@ -18,6 +18,7 @@ from conftest import LONG
 from scripted import ScriptedServer, read_frame, welcome
 from test_asyncio import run
 from ticketing import TlsOptions
+from ticketing_server.authority import issue, new_authority
 from ticketing_server.testing import (
     Certificates,
     ServerProcess,
@@ -126,6 +127,17 @@ def test_tls_with_a_private_authority(tls_server: ServerThread, certificates: Ce
     run(use_tls, url, ssl.create_default_context(cafile=certificates.ca))
     by_address = f"ticketings://127.0.0.1:{tls_server.address[1]}"
     run(use_tls, by_address, TlsOptions(ca_file=certificates.ca, server_name="localhost"))
+
+
+def test_tls_to_a_name_with_an_underscore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Compose services often have such names."""
+    day = timedelta(days=1)
+    authority = new_authority("test", day)
+    cert, key = issue(authority, "s", ["lock_server"], ["server"], day).save(tmp_path, "s")
+    monkeypatch.setattr("ticketing._driver.resolve", lambda _: ["127.0.0.1"])
+    with ServerThread(tls_cert=str(cert), tls_key=str(key)) as server:
+        url = f"ticketings://lock_server:{server.address[1]}"
+        run(use_tls, url, TlsOptions(ca_file=authority.save(tmp_path, "ca")[0]))
 
 
 async def use_tls(url: str, tls: TlsOptions | ssl.SSLContext) -> None:

@@ -18,6 +18,7 @@ from conftest import LONG, assert_empty
 from scripted import ScriptedServer, read_frame, welcome
 from shell import COMMAND, environment, finish, wait_until
 from ticketing._cli import check as check_module
+from ticketing._cli import connection as connection_module
 from ticketing._cli import survey
 from ticketing._cli.main import main
 from ticketing._core.urls import Endpoint
@@ -159,6 +160,20 @@ def test_look_ups_that_fail_or_hang(check: Check, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(c, "CLIENT_RESOLVE_TIMEOUT_MS", 10)
     assert "DNS" in check("ticketing://hangs:1")[1]["problems"][0]
     ended.set()
+
+
+def test_a_stall_is_not_blamed_on_the_server(
+    server: ServerThread, check: Check, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """REQ-HOST-STALL: a minute passes between setting each time limit and using the socket."""
+    allow = connection_module.Connection._allow
+
+    def stall(connection: connection_module.Connection, *arguments: Any) -> None:
+        allow(connection, *arguments)
+        connection._ends_s -= 60
+
+    monkeypatch.setattr(connection_module.Connection, "_allow", stall)
+    assert check(server.url)[0] == 0
 
 
 def test_a_wrong_or_missing_secret(check: Check) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+import weakref
 from collections.abc import Callable, Generator, Iterable
 from types import TracebackType
 from typing import Any, Literal, NoReturn
@@ -12,6 +13,7 @@ from typing import Any, Literal, NoReturn
 from ticketing._clock import now_ns
 from ticketing._core.arguments import Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
+from ticketing._core.settings import CoreSettings
 from ticketing._inspection import Inspection, inspection_of
 from ticketing._log import log
 from ticketing._loop_driver import LoopDriver
@@ -40,6 +42,7 @@ class Client:
         self._settings = options.core_settings()
         self._driver: LoopDriver | None = None
         self._closed = False
+        self._has_failed = False
         self._pid = os.getpid()
 
     # Opening and closing
@@ -70,9 +73,9 @@ class Client:
     async def _open(self) -> Client:
         if self._options.lazy:
             return self
-        if self._driver is not None:
+        if self._driver is not None or self._has_failed:
             raise ClosedError("a client can only be opened once")
-        driver = self._driver = LoopDriver(self._settings, self._tls, self._options.on_event)
+        driver = self._start_driver(self._settings)
         opened = driver.loop.create_future()
         driver.core.open(opened, now_ns())
         driver.after_call(opened)
@@ -110,14 +113,24 @@ class Client:
         if driver is None or not driver.in_its_process:
             if self._closed:
                 raise ClosedError("the client is closed")
-            if driver is None and not self._options.lazy:
+            if driver is None and not (self._options.lazy or self._has_failed):
                 raise ClosedError("the client is not open yet: use `async with`, or await it")
             settings = self._settings
-            if os.getpid() != self._pid:
+            if os.getpid() != self._pid or self._has_failed:
                 settings = self._options.after_fork(settings)
-            driver = self._driver = LoopDriver(settings, self._tls, self._options.on_event)
+            driver = self._start_driver(settings)
         driver.check_loop()
         return driver
+
+    def _start_driver(self, settings: CoreSettings) -> LoopDriver:
+        driver = self._driver = LoopDriver(settings, self._tls, self._options.on_event)
+        driver.on_out_of_memory = weakref.WeakMethod(self._start_afresh)
+        return driver
+
+    def _start_afresh(self) -> None:
+        """Make the next call start a new driver, with a new identity."""
+        self._has_failed = True
+        self._driver = None
 
     def __del__(self) -> None:
         driver = getattr(self, "_driver", None)
@@ -217,12 +230,16 @@ class Client:
     ) -> Ticket:
         driver = self._driver_here()
         granted = driver.loop.create_future()
-        request = driver.core.acquire(
-            keys, lease, wait_timeout, auto_extend, granted, now_ns(), limit, shared
-        )
-        driver.after_call(granted)
         try:
+            request = driver.core.acquire(
+                keys, lease, wait_timeout, auto_extend, granted, now_ns(), limit, shared
+            )
+            driver.after_call(granted)
             return Ticket(self, driver, await granted)
+        except MemoryError as error:  # otherwise, a ticket without an owner might be renewed
+            granted.cancel()
+            driver.crash(error)
+            raise
         except (asyncio.CancelledError, GeneratorExit):
             driver.abandon(request)
             raise

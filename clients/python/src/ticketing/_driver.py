@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from ticketing._clock import now_ns
 from ticketing._core.core import ClientCore
+from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
 from ticketing._core.effects import (
     Closed,
     Connect,
@@ -26,6 +27,7 @@ from ticketing._core.effects import (
 )
 from ticketing._core.records import HELD, HeldTicket
 from ticketing._core.settings import CoreSettings
+from ticketing._core.stalls import TURN_NS
 from ticketing._core.tickets import name_of
 from ticketing._core.urls import Endpoint
 from ticketing._host import native
@@ -35,9 +37,12 @@ from ticketing.errors import InvalidArgumentError
 if TYPE_CHECKING:
     from ticketing._tls import Tls
 
-LONGEST_SLEEP_S = 1.0
-"""The maximum timer delay, in seconds. The system's timers may stop while the machine is
-suspended, but leases still run out, so a driver must check the deadlines often."""
+LONGEST_SLEEP_NS = NS_PER_S
+"""The maximum timer delay. The system's timers may stop while the machine is suspended, but leases
+still run out, so a driver must check the deadlines often."""
+
+_EARLIER_NS = 250 * NS_PER_MS
+"""A late timer doesn't show when its stall began, so the driver assumes this much earlier."""
 
 CERTIFICATE_HINT = (
     " (if it asks for a certificate: TICKETING_CLIENT_CERT_FILE and TICKETING_CLIENT_KEY_FILE,"
@@ -123,6 +128,10 @@ class Driver(abc.ABC):
         """Messages from other threads and from finalizers. Each append is atomic, so it can't be
         interrupted by a signal handler."""
         self.last_addresses: dict[Endpoint, list[str]] = {}
+        self.on_out_of_memory: weakref.WeakMethod[Callable[[], None]] | None = None
+        """The client's method that makes its next call start a new driver."""
+        self._wake_ns = self._woke_ns = now_ns()
+        """When the timer is due, and when it last fired."""
         self._tls = tls
         self._unusable: set[str] = set()
         """The kinds of file that the client has warned about, until they are usable again."""
@@ -175,8 +184,23 @@ class Driver(abc.ABC):
 
     def crash(self, error: BaseException) -> None:
         """Close the client after an unexpected error, so that no call and no holder waits on."""
+        if isinstance(error, MemoryError) and self.on_out_of_memory and not self.core.is_closed:
+            if start_afresh := self.on_out_of_memory():
+                start_afresh()
+            self.on_out_of_memory = None
         self.core.crash(error, now_ns())
         self._carry_out()
+
+    def _keep_time(self) -> bool:
+        """Read the sockets, then handle the deadlines. Return whether the timer shows a stall."""
+        now, wake_ns, woke_ns = now_ns(), self._wake_ns, self._woke_ns
+        is_late = now - max(wake_ns, woke_ns) > TURN_NS
+        if is_late:
+            self.core.stalls.add(max(wake_ns - _EARLIER_NS, woke_ns + TURN_NS), now)
+        self._woke_ns = now
+        self._read_sockets()
+        self.core.on_time(now)
+        return is_late
 
     def _read_inbox(self) -> None:
         inbox = self.inbox
@@ -242,6 +266,9 @@ class Driver(abc.ABC):
 
     def _closed(self, _effect: Closed) -> None:
         self.is_over = True
+
+    @abc.abstractmethod
+    def _read_sockets(self) -> None: ...
 
     @abc.abstractmethod
     def _dial(self, effect: Connect) -> None: ...

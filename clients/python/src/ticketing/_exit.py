@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import atexit
-import time
 from typing import TYPE_CHECKING, Protocol
 
+from ticketing._clock import monotonic
 from ticketing._wire import constants_gen as c
 
 if TYPE_CHECKING:
@@ -42,9 +42,9 @@ def _wait_for_other_handlers() -> None:
 
 
 def _deliver_releases() -> None:
-    ends_s = time.monotonic() + c.CLIENT_CLOSE_TIMEOUT_MS / 1000
+    ends_s = monotonic() + c.CLIENT_CLOSE_TIMEOUT_MS / 1000
     runners = [runner for runner in list(running) if runner.driver.in_its_process]
     for delivered in [runner.begin_exit() for runner in runners]:
-        delivered.wait(max(0, ends_s - time.monotonic()))
+        delivered.wait(max(0, ends_s - monotonic()))
     for runner in runners:
         runner.driver.logs.flush(ends_s)

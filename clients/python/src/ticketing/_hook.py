@@ -5,10 +5,10 @@ from __future__ import annotations
 import collections
 import os
 import threading
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from ticketing._clock import monotonic
 from ticketing._host import Signal, new_signal
 from ticketing._log import log
 
@@ -65,17 +65,17 @@ class HookThread:
         if self._jobs:
             done = new_signal()
             self.put(done.set)
-            done.wait(max(0, ends_s - time.monotonic()))
+            done.wait(max(0, ends_s - monotonic()))
 
     def close(self) -> None:
         """Stop the thread after the remaining calls."""
-        self._ends_s = time.monotonic() + LAST_S
+        self._ends_s = monotonic() + LAST_S
         self._signal.set()
 
     def join(self, ends_s: float) -> None:
         """Wait for the thread to stop, at most until `ends_s` on the monotonic clock."""
         if self._thread.is_alive() and threading.current_thread() is not self._thread:
-            self._thread.join(max(0, ends_s - time.monotonic()))
+            self._thread.join(max(0, ends_s - monotonic()))
 
     def _main(self) -> None:
         pid = os.getpid()
@@ -83,7 +83,7 @@ class HookThread:
             self._signal = new_signal()
             is_closed = self._ends_s is not None
             while self._jobs:
-                if self._ends_s is not None and time.monotonic() > self._ends_s:
+                if self._ends_s is not None and monotonic() > self._ends_s:
                     if self._warn is not None:
                         log("warning", "on_event is too slow: its last events are dropped")
                     return
@@ -97,5 +97,6 @@ class HookThread:
     def _run(job: Callable[[], None]) -> None:
         try:
             job()
-        except (SystemExit, KeyboardInterrupt) as error:  # these would silence all later calls
+        except (SystemExit, KeyboardInterrupt, MemoryError) as error:
+            # These would silence all later calls.
             log("error", f"a hook or a log handler raised {error!r}")

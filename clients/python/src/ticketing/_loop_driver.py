@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+import sys
 import weakref
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 from ticketing._clock import now_ns
+from ticketing._connection import Connection
 from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
 from ticketing._core.effects import (
     Closed,
@@ -27,7 +29,8 @@ from ticketing._core.effects import (
 )
 from ticketing._core.records import Request
 from ticketing._core.settings import CoreSettings
-from ticketing._driver import LONGEST_SLEEP_S, Driver
+from ticketing._core.stalls import TURN_NS
+from ticketing._driver import LONGEST_SLEEP_NS, Driver
 from ticketing._hook import call_hook
 from ticketing._log import log
 from ticketing._transport import READ_BYTES, new_socket
@@ -36,34 +39,85 @@ from ticketing.errors import ClosedError, caused_by
 
 if TYPE_CHECKING:
     from ticketing._options import OnEvent
-    from ticketing._tls import Tls
+    from ticketing._tls import Session, Tls
 
 _EXIT_POLL_S = 0.005
+_CAN_READ_DIRECTLY = sys.platform != "win32"
+"""On Windows, the event loop always has a read under way, and a second one could reorder bytes."""
 
 
-class Wire(asyncio.BufferedProtocol):
-    """A connection that reports all events to its driver."""
+class Wire(Connection, asyncio.BufferedProtocol):
+    """A connection that reports all events to its driver.
 
-    def __init__(self, driver: LoopDriver, serial: int) -> None:
+    It does its own TLS, so that the driver can read the socket without waiting for the event loop.
+    """
+
+    def __init__(
+        self, driver: LoopDriver, serial: int, sock: socket.socket, session: Session | None
+    ) -> None:
+        super().__init__(serial, sock, session)
         self._driver = driver
-        self.transport: asyncio.Transport
+        self.transport: asyncio.Transport | None = None
+        self.write: Callable[[bytes], None] = self._write
         # Reuse one read buffer. Otherwise asyncio allocates 256 KiB per read, which costs three
         # system calls.
         self._buffer = memoryview(bytearray(READ_BYTES))
-        self.serial = serial
         self.paused = False
-        self.heard = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)  # uvloop's class isn't a subclass
+        self._write(b"")
+        if self.session is None:
+            self.write = self.transport.write
         self._driver.wire_made(self)
+
+    def _write(self, data: bytes) -> None:
+        try:
+            if self.transport is None:
+                self.send(data)
+                return
+            if self.session is not None:
+                data = self.session.encrypt(data)
+            data, self.unsent = self.unsent + data, b""
+            if data:
+                self.transport.write(data)
+        except OSError as error:
+            self._driver.wire_failed(self, error)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        self.heard = True
-        self._driver.wire_received(self, self._buffer[:nbytes].tobytes())
+        data = self._buffer[:nbytes].tobytes()
+        if self.session is None:
+            self._driver.wire_received(self, data)
+        else:
+            self._deliver(self.decrypt, data)
+
+    def read_now(self) -> None:
+        """Read what has arrived since the event loop last polled, even without a transport."""
+        if self.transport is None:
+            try:
+                self.socket.getpeername()
+            except OSError:
+                return  # `sock_connect` is still waiting, or will report the failure
+            self._write(b"")
+        elif self.transport.is_closing():
+            return
+        self._deliver(self.receive)
+
+    def _deliver(self, read: Callable[..., bytes | None], *arguments: bytes) -> None:
+        try:
+            data = read(*arguments)
+        except OSError as error:
+            self._driver.wire_failed(self, error)
+            return
+        if self.unsent:
+            self._write(b"")
+        if data is None:
+            self._driver.wire_failed(self, None)
+        elif data:
+            self._driver.wire_received(self, data)
 
     def pause_writing(self) -> None:
         self.paused = True
@@ -84,7 +138,7 @@ class LoopDriver(Driver):
         self._forked = False
         self._on_event = on_event
         self._wires: dict[int, Wire] = {}
-        """The open connections by serial number, including those that are being closed."""
+        """The connections by serial number, including those that are being opened or closed."""
         self._connecting: dict[int, asyncio.Task[None]] = {}
         self._wanted: set[int] = set()
         """The serial numbers of the connections that the core has not given up."""
@@ -92,7 +146,6 @@ class LoopDriver(Driver):
         """The connections' sockets, which a forked child has to close."""
         self._flush_handle: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_ns = 0
         self._waiters: set[asyncio.Future[Any]] = set()
         self._ended: list[asyncio.Future[None]] = []
         super().__init__(settings, tls)
@@ -171,7 +224,6 @@ class LoopDriver(Driver):
     def _look(self) -> None:
         if self.in_its_process:
             try:
-                self.core.on_time(now_ns())
                 self._read_inbox()
                 self.after_call()
             except Exception as error:
@@ -211,15 +263,17 @@ class LoopDriver(Driver):
 
     def _dial(self, effect: Connect) -> None:
         self._wanted.add(effect.serial)
+        self._wake_by(now_ns() + TURN_NS)
         task = self._connecting[effect.serial] = self.loop.create_task(self._open(effect))
         task.add_done_callback(lambda _: self._connecting.pop(effect.serial))
 
     def _send_hello(self, effect: Send) -> None:
-        self._wires[effect.serial].transport.write(effect.data)
+        if wire := self._wires.get(effect.serial):
+            wire.write(effect.data)
 
     def _disconnect(self, effect: Disconnect) -> None:
         self._wanted.discard(effect.serial)
-        if wire := self._wires.get(effect.serial):
+        if (wire := self._wires.get(effect.serial)) and wire.transport:
             wire.transport.abort()
         elif task := self._connecting.get(effect.serial):
             task.cancel()
@@ -249,19 +303,40 @@ class LoopDriver(Driver):
 
     def _arm(self) -> None:
         due_ns = self.core.next_deadline_ns()
-        if due_ns is None or (self._timer is not None and self._timer_ns <= due_ns):
+        if due_ns is None or (self._timer is not None and self._wake_ns <= due_ns):
             return
-        if self.is_over:
-            return
+        # On a busy loop, the timer gets a connection through its handshake in the fewest turns.
+        sleep_ns = TURN_NS if self.core.is_connecting else LONGEST_SLEEP_NS
+        self._wake_by(min(due_ns, now_ns() + sleep_ns))
+
+    def _wake_by(self, wake_ns: int) -> None:
+        now = now_ns()
         if self._timer is not None:
+            if self._wake_ns <= max(wake_ns, now):
+                return  # replacing an overdue timer would cost a turn
             self._timer.cancel()
-        delay_s = min(max(0, due_ns - now_ns()) / NS_PER_S, LONGEST_SLEEP_S)
-        self._timer_ns = due_ns
-        self._timer = self.loop.call_later(delay_s, self._on_timer)
+        if not self.is_over:
+            self._wake_ns = wake_ns
+            self._timer = self.loop.call_later(max(0, wake_ns - now) / NS_PER_S, self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None
+        if not self.in_its_process:
+            return
+        try:
+            if self._keep_time():  # a timer with any delay would miss the next turn of a busy loop
+                self._wake_by(now_ns())
+        except Exception as error:
+            self.crash(error)
         self._look()
+        if self._flush_handle is not None:  # the program may block the loop before its next turn
+            self._flush_handle.cancel()
+            self._flush()
+
+    def _read_sockets(self) -> None:
+        for wire in list(self._wires.values()):
+            if _CAN_READ_DIRECTLY and wire.serial in self._wanted:
+                wire.read_now()
 
     def _flush(self) -> None:
         self._flush_handle = None
@@ -270,7 +345,7 @@ class LoopDriver(Driver):
             # Otherwise the output is sent as soon as the connection accepts it.
             is_writable = wire is not None and not wire.paused and self.in_its_process
             if wire and is_writable and (data := self.core.take_output(now_ns())):
-                wire.transport.write(data)
+                wire.write(data)
             self._arm()
         except Exception as error:
             self.crash(error)
@@ -286,24 +361,23 @@ class LoopDriver(Driver):
             self.after_call()
 
     async def _connect_socket(self, effect: Connect) -> None:
-        tls = self._tls
-        context = None if tls is None else tls.context
-        name = None if tls is None else tls.server_name or effect.endpoint.host
+        session = None if self._tls is None else self._tls.session(effect.endpoint.host)
         sock, target = new_socket(socket.socket, effect.endpoint, effect.address)
         self.sockets.add(sock)
+        wire = self._wires[effect.serial] = Wire(self, effect.serial, sock, session)
         try:
             await self.loop.sock_connect(sock, target)
-            await self.loop.create_connection(
-                lambda: Wire(self, effect.serial), sock=sock, ssl=context, server_hostname=name
-            )
+            await self.loop.create_connection(lambda: wire, sock=sock)
         except BaseException:
+            if wire.transport is None:
+                del self._wires[effect.serial]
             sock.close()
             raise
 
     def wire_made(self, wire: Wire) -> None:
         """Handle a newly opened connection."""
         self._wires[wire.serial] = wire
-        if self.is_over or wire.serial not in self._wanted:
+        if wire.transport and (self.is_over or wire.serial not in self._wanted):
             wire.transport.abort()  # the core has abandoned this connection in the meantime
 
     def wire_received(self, wire: Wire, data: bytes) -> None:
@@ -315,17 +389,25 @@ class LoopDriver(Driver):
             except Exception as error:
                 self.crash(error)
 
+    def wire_failed(self, wire: Wire, error: OSError | None) -> None:
+        """Close a connection whose failure the event loop hasn't seen."""
+        self._disconnect(Disconnect(wire.serial))
+        self._report_end(wire, error and error.with_traceback(None))
+
+    def _report_end(self, wire: Wire, error: Exception | None) -> None:
+        try:
+            self.disconnected(wire.serial, error, unheard=wire.is_unheard)
+            self.after_call()
+        except Exception as unexpected:
+            self.crash(unexpected)
+
     def wire_lost(self, wire: Wire, error: Exception | None) -> None:
         """Handle a closed connection."""
         self._wires.pop(wire.serial, None)
         self._wanted.discard(wire.serial)
         if not self.in_its_process:
             return
-        try:
-            self.disconnected(wire.serial, error, unheard=not wire.heard)
-            self.after_call()
-        except Exception as unexpected:
-            self.crash(unexpected)
+        self._report_end(wire, error)
         for gone in self._ended:
             if not gone.done():
                 gone.set_result(None)

@@ -11,12 +11,11 @@ from __future__ import annotations
 
 import sys
 import threading
-import time
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ticketing._clock import now_ns
+from ticketing._clock import monotonic, now_ns
 from ticketing._core.records import HeldTicket
 from ticketing._core.settings import CoreSettings
 from ticketing._exit import running
@@ -66,10 +65,10 @@ class Call:
 
     def result(self, runner: Runner, seconds: float | None) -> Any:
         """Wait up to `seconds` for the result and return it, or return None on timeout."""
-        ends_s = None if seconds is None else time.monotonic() + seconds
+        ends_s = None if seconds is None else monotonic() + seconds
         while True:
             over = runner.over  # if true, no more answers will arrive
-            left_s = _LOOK_UP_S if ends_s is None else ends_s - time.monotonic()
+            left_s = _LOOK_UP_S if ends_s is None else ends_s - monotonic()
             if not over:
                 self._answered.wait(max(0, min(left_s, _LOOK_UP_S)))
             if self._answered.is_set:
@@ -115,6 +114,8 @@ class Order(weakref.ref[Call]):
         elif self.certain or not self.done():
             try:
                 self._undo = start(driver, self)
+            except MemoryError:
+                raise  # the core may have stopped halfway, so the driver must end
             except Exception as error:
                 self.set_exception(error)
 
@@ -238,7 +239,7 @@ class Runner:
             return
         if self._thread is not None and self._thread.is_alive():
             self._thread.join()
-        ends_s = time.monotonic() + LAST_S
+        ends_s = monotonic() + LAST_S
         for thread in self.driver.hook_threads:
             thread.join(ends_s)
 

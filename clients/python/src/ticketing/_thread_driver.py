@@ -6,7 +6,6 @@ The thread runs none of the program's code, and uses nothing that gevent or even
 from __future__ import annotations
 
 import _socket
-import os
 import select
 from collections.abc import Callable
 from contextlib import suppress
@@ -14,23 +13,25 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ticketing._clock import now_ns
+from ticketing._connection import Connection
 from ticketing._core.deadlines import NS_PER_MS
 from ticketing._core.effects import Connect, Disconnect, Notify, Send, TicketEnded
 from ticketing._core.settings import CoreSettings
-from ticketing._driver import LONGEST_SLEEP_S, Driver
+from ticketing._driver import LONGEST_SLEEP_NS, Driver
 from ticketing._hook import HookThread, call_hook
 from ticketing._host import SocketPair, native
 from ticketing._log import log
-from ticketing._transport import READ_BYTES, new_socket
+from ticketing._transport import new_socket
 
 if TYPE_CHECKING:
     from ticketing._options import OnEvent
-    from ticketing._tls import Session, Tls
+    from ticketing._tls import Tls
 
 _READABLE = getattr(select, "POLLIN", 1)
 _WRITABLE = getattr(select, "POLLOUT", 4)
-_NO_SIGPIPE = getattr(_socket, "MSG_NOSIGNAL", 0)
-_LONGEST_SLEEP_MS = int(LONGEST_SLEEP_S * 1000)
+_MEMORY_TRIES = 100
+_MEMORY_PAUSE_S = 0.1
+_sleep = native("time", "sleep")
 
 
 class _SelectPoll:
@@ -55,57 +56,11 @@ def _new_poll() -> Any:
         return _SelectPoll()
 
 
-class _Connection:
-    """A socket, with or without TLS. Its methods raise OSError if the connection fails."""
-
-    def __init__(self, serial: int, sock: _socket.socket, session: Session | None) -> None:
-        self.serial = serial
-        self.socket = sock
-        self.fd = sock.fileno()
-        self.session = session
-        self.is_connected = False
-        self.heard = False
-        self.unsent = b""
-        self.events = 0
-        """The events that the driver polls for."""
-
-    def finish_connecting(self) -> None:
-        code = self.socket.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)
-        if code:
-            raise OSError(code, os.strerror(code))
-        self.is_connected = True
-        self.send(b"")
-
-    def send(self, data: bytes) -> None:
-        """Send what is left from earlier calls, then `data`, as far as the socket accepts it."""
-        self.unsent += data if self.session is None else self.session.encrypt(data)
-        if self.unsent:
-            try:
-                self.unsent = self.unsent[self.socket.send(self.unsent, _NO_SIGPIPE) :]
-            except BlockingIOError:
-                pass
-
-    def receive(self) -> bytes | None:
-        """Return the server's next bytes, which may be none, or None at the end of the stream."""
-        try:
-            data = self.socket.recv(READ_BYTES)
-        except BlockingIOError:
-            return b""
-        if not data:
-            return None
-        if self.session is not None:
-            data = self.session.decrypt(data)
-            self.unsent += self.session.encrypt(b"")
-        if data:
-            self.heard = True
-        return data
-
-
 class ThreadDriver(Driver):
     """The driver of the blocking client."""
 
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
-        self.connections: dict[int, _Connection] = {}
+        self.connections: dict[int, Connection] = {}
         """The client's connection and a scout's, by serial number."""
         self._pair: SocketPair | None = SocketPair()
         self._wake_fd = self._pair.reader.fileno()
@@ -130,7 +85,12 @@ class ThreadDriver(Driver):
             self._read_inbox()  # calls that arrived in the meantime fail at once
             self._carry_out()
         except BaseException as error:
-            self.crash(error)
+            for _ in range(_MEMORY_TRIES):
+                try:
+                    self.crash(error)
+                    break
+                except MemoryError:  # the program hasn't freed its memory yet
+                    _sleep(_MEMORY_PAUSE_S)
         finally:
             self.stop()
 
@@ -153,7 +113,8 @@ class ThreadDriver(Driver):
     def _work(self) -> None:
         core = self.core
         self._read_inbox()
-        core.on_time(now_ns())
+        if now_ns() >= self._wake_ns:
+            self._keep_time()
         if core.effects:
             self._carry_out()
         connection = self.connections.get(core.serial)
@@ -170,9 +131,11 @@ class ThreadDriver(Driver):
             if events != connection.events:
                 connection.events = events
                 self._poll.register(connection.fd, events)
-        timeout_ms = 0 if self.core.effects else _LONGEST_SLEEP_MS
-        if (due_ns := self.core.next_deadline_ns()) is not None:
-            timeout_ms = max(0, min(timeout_ms, -((now_ns() - due_ns) // NS_PER_MS)))
+        now, wake_ns = now_ns(), self.core.next_deadline_ns()
+        if wake_ns is None or wake_ns - now > LONGEST_SLEEP_NS:
+            wake_ns = now + LONGEST_SLEEP_NS
+        self._wake_ns = wake_ns
+        timeout_ms = 0 if self.core.effects or wake_ns < now else -((now - wake_ns) // NS_PER_MS)
         for fd, events in self._poll.poll(timeout_ms):
             if fd == self._wake_fd:
                 assert self._pair is not None
@@ -183,7 +146,12 @@ class ThreadDriver(Driver):
                     self._serve(connection, events)
                     break
 
-    def _serve(self, connection: _Connection, events: int) -> None:
+    def _read_sockets(self) -> None:
+        for connection in list(self.connections.values()):
+            if connection.is_connected:
+                self._serve(connection, _READABLE)
+
+    def _serve(self, connection: Connection, events: int) -> None:
         try:
             if not connection.is_connected:
                 connection.finish_connecting()
@@ -199,17 +167,16 @@ class ThreadDriver(Driver):
         if connection.unsent:
             self._send(connection, b"")
 
-    def _send(self, connection: _Connection, data: bytes) -> None:
+    def _send(self, connection: Connection, data: bytes) -> None:
         try:
             connection.send(data)
         except OSError as error:
             self._lost(connection, error)
 
-    def _lost(self, connection: _Connection, error: OSError | None) -> None:
+    def _lost(self, connection: Connection, error: OSError | None) -> None:
         self._drop(connection.serial)
-        is_accepted = connection.session is not None and connection.session.is_established
         cause = None if error is None else error.with_traceback(None)
-        self.disconnected(connection.serial, cause, unheard=is_accepted and not connection.heard)
+        self.disconnected(connection.serial, cause, unheard=connection.is_unheard)
 
     def _drop(self, serial: int) -> None:
         connection = self.connections.pop(serial, None)
@@ -225,7 +192,7 @@ class ThreadDriver(Driver):
         try:
             session = None if self._tls is None else self._tls.session(effect.endpoint.host)
             sock, target = new_socket(_socket.socket, effect.endpoint, effect.address)
-            self.connections[effect.serial] = _Connection(effect.serial, sock, session)
+            self.connections[effect.serial] = Connection(effect.serial, sock, session)
             with suppress(BlockingIOError):
                 sock.connect(target)
         except (OSError, ValueError) as error:

@@ -76,7 +76,7 @@ class TicketFacts:
         A ticket is lost if, for example, it expires or is revoked before you release it.
         """
         held = self._held
-        if held.state is HELD:
+        if held.state is HELD or held.state is CLOSED:
             return now_ns() >= held.expires_ns
         return held.state is LOST
 
@@ -109,7 +109,7 @@ class TicketFacts:
 
     def _check_end_of_block(self, error: TicketingError) -> None:
         """Handle a failed release at the end of a block, which fails only without its lock."""
-        if isinstance(error, LostError) or self._held.state is CLOSED:
+        if isinstance(error, LostError) or not self._driver.in_its_process:
             raise error
         if self.is_lost:
             raise lost_error(self._held) from error
@@ -118,5 +118,5 @@ class TicketFacts:
     def _check_process(self) -> None:
         """Raise an error if called in a forked child, which can't use its parent's tickets."""
         if not self._driver.in_its_process:
-            self._held.state = CLOSED
+            self._held.state = CLOSED if self._held.state is HELD else self._held.state
             raise ClosedError(f"the ticket for {name_of(self._held)} belongs to the parent process")

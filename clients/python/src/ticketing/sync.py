@@ -77,6 +77,7 @@ class Client:
         self._settings = options.core_settings()
         self._pid = os.getpid()
         self._closed = False
+        self._has_failed = False
         self._finalizer: weakref.finalize[[], Client] | None = None
         self._runners: dict[int, Runner] = {}
         """The runner of each process that has used the client, by process id."""
@@ -96,8 +97,11 @@ class Client:
         if self._closed:
             raise ClosedError("the client is closed")
         pid = os.getpid()
-        settings = self._settings if pid == self._pid else self._options.after_fork(self._settings)
+        settings = self._settings
+        if pid != self._pid or self._has_failed:
+            settings = self._options.after_fork(settings)
         new = Runner(settings, self._tls, self._options.on_event)
+        new.driver.on_out_of_memory = weakref.WeakMethod(self._start_afresh)
         # No lock is needed, which a fork, a signal or a greenlet could leave held: the first wins.
         runner = self._runners.setdefault(pid, new)
         if runner is not new:
@@ -115,6 +119,13 @@ class Client:
         if self._closed:  # another thread closed the client before it could see this runner
             self.close()
         return runner
+
+    def _start_afresh(self) -> None:
+        """Make the next call start a new runner, with a new identity."""
+        self._has_failed = True
+        if self._finalizer is not None:
+            self._finalizer.detach()
+        self._runners.pop(os.getpid(), None)
 
     def __enter__(self) -> Client:
         return self

@@ -12,8 +12,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ticketing._clock import monotonic
+from ticketing._core.deadlines import NS_PER_S
 from ticketing._core.handshake import Handshake, Welcome, said
 from ticketing._core.settings import CoreSettings
+from ticketing._core.stalls import TURN_NS
 from ticketing._core.urls import Endpoint
 from ticketing._transport import READ_BYTES, new_socket
 from ticketing._wire import constants_gen as c
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
     from ticketing._tls import Session, Tls
 
 _REPLY_MS = 5_000
+_AFTER_STALL_S = 1.0
 
 
 class Connection:
@@ -120,6 +123,9 @@ class Connection:
     def _in_time(self, call: Callable[[socket.socket], bytes | None]) -> bytes:
         assert self._socket is not None
         left_s = self._ends_s - monotonic()
+        if left_s < -TURN_NS / NS_PER_S:  # The process was stopped, and the answer may be waiting.
+            left_s = _AFTER_STALL_S
+            self._ends_s = monotonic() + left_s
         if left_s <= 0:
             raise ConnectionFailedError(self._if_late)
         self._socket.settimeout(left_s)

@@ -173,7 +173,13 @@ def wait_ms(value: Duration | Forever) -> int:
     if value is FOREVER:
         return c.WAIT_MS_FOREVER
     assert not isinstance(value, Forever)
-    return -(-duration_ns("wait_timeout", value) // NS_PER_MS)
+    try:
+        return -(-duration_ns("wait_timeout", value) // NS_PER_MS)
+    except InvalidArgumentError as error:
+        seconds = value.total_seconds() if isinstance(value, timedelta) else value
+        if isinstance(seconds, int | float) and seconds > c.WAIT_MS_MAX / 1000:
+            raise InvalidArgumentError(f"{error}; for no limit, use ticketing.FOREVER") from None
+        raise
 
 
 def check_flag(name: str, value: bool | None) -> bool | None:

@@ -12,7 +12,7 @@ from typing import Any
 
 from ticketing._core.arguments import sanitised
 from ticketing._core.calls import Calls
-from ticketing._core.deadlines import NS_PER_MS, Deadlines
+from ticketing._core.deadlines import NS_PER_MS, Deadlines, Timed
 from ticketing._core.effects import Effect, Log, Notify
 from ticketing._core.ending import Ending
 from ticketing._core.extending import Extending
@@ -25,6 +25,7 @@ from ticketing._core.replies import ReplyReading
 from ticketing._core.requests import RequestTable
 from ticketing._core.scout import Scout
 from ticketing._core.settings import CoreSettings
+from ticketing._core.stalls import Stalls
 from ticketing._core.tickets import TicketDesk
 from ticketing._wire import constants_gen as c
 from ticketing._wire.frames import Malformed
@@ -35,6 +36,13 @@ from ticketing.errors import (
     ProtocolError,
     TicketingError,
     caused_by,
+)
+
+_ATTEMPTING = (
+    LinkState.RESOLVING,
+    LinkState.CONNECTING,
+    LinkState.HELLO_SENT,
+    LinkState.LEADERLESS,
 )
 
 
@@ -50,6 +58,7 @@ class ClientCore:
         """The actions for the driver to perform. The driver drains this list after each call."""
         effects = self.effects
         deadlines = self._deadlines = Deadlines()
+        self.stalls = Stalls(deadlines)
         outbox = self._outbox = Outbox()
         link = self._link = Link(settings, outbox, deadlines, effects, self._awaits_reply)
         requests = self._requests = RequestTable(link, outbox, deadlines, effects)
@@ -87,6 +96,11 @@ class ClientCore:
     def is_undoing(self) -> bool:
         """Whether a release or cancel request is unanswered."""
         return self._requests.is_undoing
+
+    @property
+    def is_connecting(self) -> bool:
+        """Whether an attempt to connect is under way."""
+        return self._link.state in _ATTEMPTING
 
     def open(self, waiter: Any, now_ns: int) -> None:
         """Start connecting. `waiter` is notified when the client connects or gives up."""
@@ -167,7 +181,11 @@ class ClientCore:
 
     def on_time(self, now_ns: int) -> None:
         """Handle all deadlines that have expired by `now_ns`, earliest first."""
-        while (timed := self._deadlines.pop_due(now_ns)) is not None:
+        while (due_ns := self._deadlines.next_ns()) is not None and due_ns <= now_ns:
+            timed = self._deadlines.pop_due(now_ns)
+            assert timed is not None
+            if self._is_timeout(timed) and self.stalls.postpone(timed, due_ns, now_ns):
+                continue
             if isinstance(timed, Request):
                 self._ending.request_due(timed, now_ns)
             elif isinstance(timed, HeldTicket):
@@ -178,6 +196,14 @@ class ClientCore:
                 timed.try_next(now_ns)
             else:
                 self._ending.finish_close(now_ns)
+
+    def _is_timeout(self, timed: Timed) -> bool:
+        """Return whether a deadline limits the wait for a server, unlike a lease or a pause."""
+        if timed is self._link:
+            return self.is_connecting
+        if isinstance(timed, Scout):
+            return timed.serial != 0
+        return not isinstance(timed, HeldTicket)
 
     # Connection events
 

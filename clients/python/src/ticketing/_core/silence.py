@@ -87,8 +87,12 @@ class Silence:
         self._excused_until_ns = now_ns + self._early_ns
         return True
 
-    def _dead_ns(self) -> int:
-        return self.received_ns + c.SILENCE_KEEPALIVES * self._keepalive_ns
+    def _dead_ns(self) -> int | None:
+        # A client that couldn't run sends its ping late, and the server still needs time to answer.
+        if self.pinged_ns is None:
+            return None
+        silent_ns = self.received_ns + c.SILENCE_KEEPALIVES * self._keepalive_ns
+        return max(silent_ns, self.pinged_ns + self._keepalive_ns)
 
     def _ping_ns(self) -> int | None:
         if self.pinged_ns is not None:

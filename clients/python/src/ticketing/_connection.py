@@ -1,0 +1,70 @@
+"""Moves bytes over a non-blocking socket, for both drivers."""
+
+from __future__ import annotations
+
+import _socket
+import os
+from typing import TYPE_CHECKING
+
+from ticketing._transport import READ_BYTES
+
+if TYPE_CHECKING:
+    from ticketing._tls import Session
+
+_NO_SIGPIPE = getattr(_socket, "MSG_NOSIGNAL", 0)
+
+
+class Connection:
+    """A socket, with or without TLS. Its methods raise OSError if the connection fails."""
+
+    def __init__(self, serial: int, sock: _socket.socket, session: Session | None) -> None:
+        self.serial = serial
+        self.socket = sock
+        self.fd = sock.fileno()
+        self.session = session
+        self.is_connected = False
+        self.heard = False
+        self.unsent = b""
+        self.events = 0
+        """The events that the driver polls for."""
+
+    @property
+    def is_unheard(self) -> bool:
+        """Whether the server has completed the TLS handshake, but sent nothing since."""
+        return self.session is not None and self.session.is_established and not self.heard
+
+    def finish_connecting(self) -> None:
+        """Check the result of `connect`, and begin the TLS handshake."""
+        code = self.socket.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)
+        if code:
+            raise OSError(code, os.strerror(code))
+        self.is_connected = True
+        self.send(b"")
+
+    def send(self, data: bytes) -> None:
+        """Send what is left from earlier calls, then `data`, as far as the socket accepts it."""
+        self.unsent += data if self.session is None else self.session.encrypt(data)
+        if self.unsent:
+            try:
+                self.unsent = self.unsent[self.socket.send(self.unsent, _NO_SIGPIPE) :]
+            except BlockingIOError:
+                pass
+
+    def receive(self) -> bytes | None:
+        """Return the server's next bytes, which may be none, or None at the end of the stream."""
+        try:
+            data = self.socket.recv(READ_BYTES)
+        except BlockingIOError:
+            return b""
+        if not data:
+            return None
+        return data if self.session is None else self.decrypt(data)
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Return the plain bytes of a TLS connection, and queue the handshake's next messages."""
+        assert self.session is not None
+        data = self.session.decrypt(data)
+        self.unsent += self.session.encrypt(b"")
+        if data:
+            self.heard = True
+        return data

@@ -1,0 +1,128 @@
+"""Tests both clients in programs that give them only occasional turns."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+import ticketing
+from conftest import UNIT
+from programs import run_program
+from ticketing_server.testing import Certificates, ServerProcess, make_certificates
+
+pytestmark = pytest.mark.slow
+
+KEEPALIVE_S = max(1, round(UNIT))
+
+
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
+    return make_certificates(tmp_path_factory.mktemp("certificates"))
+
+
+@pytest.fixture(scope="module")
+def url(certificates: Certificates) -> Iterator[str]:
+    """A server with TLS, whose connections need the most turns."""
+    with ServerProcess(
+        keepalive=f"{KEEPALIVE_S}s",
+        tls_cert=str(certificates.server_cert),
+        tls_key=str(certificates.server_key),
+    ) as server:
+        yield f"ticketings://127.0.0.1:{server.address[1]}"
+
+
+@pytest.fixture(autouse=True)
+def _authority(certificates: Certificates, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TICKETING_CA_FILE", str(certificates.ca))
+
+
+@pytest.fixture(params=["asyncio", "uvloop"])
+def run(request: pytest.FixtureRequest) -> Callable[..., Any]:
+    return pytest.importorskip(request.param).run  # type: ignore[no-any-return]
+
+
+async def step(seconds: float) -> None:
+    """Block the event loop, and then let it turn once."""
+    time.sleep(seconds)
+    await asyncio.sleep(0)
+
+
+def test_a_job_that_works_in_blocking_steps_keeps_its_connection(
+    url: str, run: Callable[..., Any]
+) -> None:
+    """REQ-HOST-TURNS: each step takes longer than the keep-alive interval."""
+    events: list[str] = []
+
+    async def main() -> None:
+        async with (
+            ticketing.connect(url, on_event=lambda event: events.append(event.kind)) as client,
+            client.acquire("steps", lease=9 * KEEPALIVE_S, auto_extend=True),
+        ):
+            for _ in range(8):
+                await step(1.1 * KEEPALIVE_S)
+
+    run(main())
+    assert "disconnected" not in events
+
+
+def test_a_job_that_works_in_long_steps_keeps_its_lock(run: Callable[..., Any]) -> None:
+    """REQ-HOST-TURNS: two steps exceed the idle timeout, so the client may have to reconnect."""
+
+    async def main(url: str) -> None:
+        async with (
+            ticketing.connect(url) as client,
+            client.acquire("k", lease=17, auto_extend=True),
+        ):
+            for _ in range(9):
+                await step(2)
+
+    with ServerProcess(keepalive="1s") as server:
+        run(main(server.url))
+
+
+def test_a_client_connects_between_blocking_steps(url: str, run: Callable[..., Any]) -> None:
+    """REQ-HOST-TURNS REQ-HOST-STALL: with two endpoints, it has a second for the greeting."""
+
+    async def main() -> None:
+        both = f"{url},{url.replace('127.0.0.1', 'localhost')}"
+        opening = asyncio.ensure_future(ticketing.connect(both))
+        while not opening.done():
+            await step(0.7)
+        await opening.result().close()
+
+    run(main())
+
+
+def test_a_try_is_written_and_answered_after_a_blocking_step(
+    url: str, run: Callable[..., Any]
+) -> None:
+    """REQ-HOST-STALL"""
+
+    async def main() -> None:
+        async with ticketing.connect(url, reply_timeout=KEEPALIVE_S) as client:
+            trying = asyncio.ensure_future(client.try_acquire("try"))
+            await asyncio.sleep(0)
+            await step(1.5 * KEEPALIVE_S)
+            assert await trying
+
+    run(main())
+
+
+def test_a_blocking_client_connects_while_another_thread_holds_the_gil(url: str) -> None:
+    """REQ-HOST-STALL: the stall begins between the connection and its TLS handshake."""
+    program = """
+        import ctypes
+        import ticketing.sync
+        from ticketing import _thread_driver
+
+        def new_socket(*arguments, new_socket=_thread_driver.new_socket):
+            ctypes.PyDLL(None).sleep(4)
+            return new_socket(*arguments)
+
+        _thread_driver.new_socket = new_socket
+        ticketing.sync.connect().close()
+    """
+    run_program(program, url)

@@ -1,0 +1,100 @@
+"""Tests that the core's timeouts discount the time in which the client couldn't run."""
+
+from __future__ import annotations
+
+from rig import A, B, Rig
+from ticketing import LostReason
+from ticketing._wire import constants_gen as c
+
+
+def stall(rig: Rig, seconds: float) -> None:
+    """Let time pass without a turn for the client, and then fire its timer."""
+    began = rig.now
+    rig.jump(seconds)
+    rig.core.stalls.add(began, rig.now)
+    rig.core.on_time(rig.now)
+    rig.run()
+
+
+def test_every_step_of_a_connection_outlasts_a_stall() -> None:
+    """REQ-HOST-STALL"""
+    rig = Rig().open()
+    stall(rig, 60)
+    rig.greet()
+    stall(rig, 60)
+    rig.welcome()
+    assert (rig.opened.value, rig.disconnects) == (None, [])
+
+
+def test_a_server_that_stays_silent_after_the_stall_is_given_up() -> None:
+    """REQ-HOST-STALL REQ-CONNECT-TIMEOUT"""
+    rig = Rig(endpoints=(A, B)).open()
+    for _ in range(9):
+        stall(rig, 2.5)
+        rig.at(0.1)
+    rig.at(0.099)
+    assert rig.connects == [A]
+    rig.at(0.001)
+    assert rig.connects == [A, B]
+
+
+def test_calls_outlast_a_stall_by_a_second() -> None:
+    """REQ-HOST-STALL: the requests may not even have been written when the stall began."""
+    rig = Rig().ready(keepalive_s=3600)
+    answered, unanswered = rig.acquire("a", wait=0, lease=60), rig.ping()
+    waiting = rig.acquire("b", wait=2, lease=60)
+    stall(rig, 30)
+    rig.output()
+    rig.at(0.999)
+    rig.reply("granted", request_id=answered.request.id, token=7, waited_ms=0)
+    assert answered.waiter.value.token == 7
+    assert not unanswered.waiter.done
+    assert not waiting.waiter.done
+    rig.at(0.001)
+    assert (unanswered.waiter.kind, waiting.waiter.kind) == ("connection", "timeout")
+
+
+def test_a_stall_long_before_the_deadline_changes_nothing() -> None:
+    rig = Rig().ready(keepalive_s=3600)
+    call = rig.ping()
+    stall(rig, 5)
+    rig.at(5)
+    assert call.waiter.kind == "connection"
+
+
+def test_close_delivers_its_releases_after_a_stall() -> None:
+    """REQ-HOST-STALL"""
+    rig = Rig().ready(keepalive_s=3600)
+    rig.hold()
+    closed = rig.close()
+    stall(rig, 3)
+    assert (rig.names(), closed.done) == (["release"], False)
+
+
+def test_a_lease_counts_a_stall() -> None:
+    """REQ-HOST-EXPIRED"""
+    rig = Rig().ready(keepalive_s=3600)
+    ticket = rig.hold(lease=10, auto=True)
+    stall(rig, 10)
+    assert ticket.lost_reason is LostReason.EXPIRED
+
+
+def test_a_server_that_was_not_pinged_is_not_silent() -> None:
+    """REQ-HOST-STALL"""
+    rig = Rig().ready(keepalive_s=2)
+    stall(rig, 7)
+    assert (rig.names(), rig.disconnects) == (["ping"], [])
+    rig.at(1.999)
+    assert rig.disconnects == []
+    rig.at(0.001)
+    assert len(rig.disconnects) == 1
+
+
+def test_a_scout_outlasts_a_stall() -> None:
+    """REQ-HOST-STALL"""
+    rig = Rig(endpoints=(A, B)).open()
+    rig.greet(high=5, mode=c.MODE_CLUSTER, slot=0)
+    rig.welcome(role=c.ROLE_LEADER, keepalive_s=2, leader=str(A).encode())
+    rig.at(3)
+    stall(rig, 2)
+    assert (rig.connects, rig.disconnects) == ([A, B], [])
