@@ -70,6 +70,22 @@ entry.schedule.nowfun = lambda: now
 scheduler.tick()
 print(round(scheduler.tick()))
 """
+# It runs the scheduler for three days from this date in Berlin, and prints when it sends the task.
+CLOCK_CHANGE = """
+import datetime, sys, unittest.mock
+from tasks import OncePerTick, app, locks
+
+now = datetime.datetime.fromisoformat(f"{sys.argv[1]}T12:01Z")  # It must not wake at 03:00.
+end = now + datetime.timedelta(days=3)
+locks.try_acquire = unittest.mock.Mock()
+app.conf.update(timezone="Europe/Berlin", result_expires=None)
+app.now = lambda: now.astimezone(app.timezone)
+scheduler = OncePerTick(app)
+scheduler.producer = None
+scheduler.apply_async = lambda *_, **__: print(f"{app.now():%H:%M}")
+while now < end:
+    now += datetime.timedelta(seconds=max(scheduler.tick(), 0.01))
+"""
 # The scheduler's job is to send a task.
 SCHEDULE = """
     import os
@@ -147,6 +163,14 @@ def test_an_outage_does_not_delay_the_next_tick(tmp_path: Path, variables: dict[
     done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
     assert done.stdout == f"{24 * 3600 - 12}\n", done.stderr
     assert "report is skipped: an outage" in done.stderr
+
+
+@pytest.mark.parametrize("date", ["2030-03-30", "2030-10-26"], ids=["spring", "autumn"])
+def test_no_tick_is_skipped_when_the_clocks_change(tmp_path: Path, date: str) -> None:
+    write_modules(tmp_path, tasks="".join(blocks("celery")).replace("HOLD_S = 30", "HOLD_S = 0"))
+    command = [sys.executable, "-c", CLOCK_CHANGE, date]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert (done.stdout, done.stderr) == ("03:00\n" * 3, "")
 
 
 def test_one_scheduler_runs(tmp_path: Path, variables: dict[str, str]) -> None:
