@@ -195,6 +195,14 @@ TICKETING_API int64_t ticketing_ticket_expires_at_ms(ticketing_ticket *ticket);
 /**
  * Returns TICKETING_LOST if the ticket was lost, and TICKETING_OK otherwise. Tickets that are still
  * held when the client closes count as lost.
+ *
+ * If a reconnect or a renewal is due, this function waits for it, so that a check between the steps
+ * of a job keeps the ticket. It waits no longer than the time since the previous check, or than the
+ * reply timeout. It doesn't wait if another thread runs the client, or if the program has called
+ * ticketing_process().
+ *
+ * In a forked child, a ticket of the parent gives TICKETING_CLOSED, and TICKETING_LOST once the
+ * lease that it had at the fork has ended.
  */
 TICKETING_API ticketing_status ticketing_ticket_check(ticketing_ticket *ticket, ticketing_error *error);
 /**

@@ -56,15 +56,25 @@ class Error : public std::runtime_error
     int cause_;
 };
 
+/**
+ * A timeout without a limit. Don't use the `max()` of a coarser unit such as `seconds` in an option,
+ * because it overflows when it is converted to nanoseconds.
+ */
+inline constexpr std::chrono::nanoseconds forever = std::chrono::nanoseconds::max();
+
 /** Implementation details. Not part of the public API. */
 namespace detail
 {
 
-/** Converts a duration to whole milliseconds, rounding up. Negative durations become -1. */
+/** Converts a duration to whole milliseconds, rounding away from zero. */
 inline std::int64_t whole_ms(std::chrono::nanoseconds duration)
 {
     using std::chrono::milliseconds;
-    return duration.count() < 0 ? -1 : std::chrono::ceil<milliseconds>(duration).count();
+    if (duration == forever)
+        return TICKETING_FOREVER;
+    return (duration.count() < 0 ? std::chrono::floor<milliseconds>(duration)
+                                 : std::chrono::ceil<milliseconds>(duration))
+        .count();
 }
 
 /** Throws Error unless the status is TICKETING_OK. */
@@ -120,7 +130,7 @@ class Canceller
 struct AcquireOptions {
     /** How long the ticket lasts unless it is extended. */
     std::optional<std::chrono::nanoseconds> lease{};
-    /** How long to wait for the key. If zero, the call does not wait. Unlimited by default. */
+    /** How long to wait for the key. If zero, the call does not wait. Defaults to ticketing::forever. */
     std::optional<std::chrono::nanoseconds> wait_timeout{};
     /**
      * Whether to renew the lease automatically. Leases are renewed only while your program is
@@ -147,8 +157,7 @@ struct AcquireOptions {
         if (lease)
             options.lease_ms = detail::whole_ms(*lease);
         if (wait_timeout)
-            options.wait_ms =
-                *wait_timeout == wait_timeout->max() ? TICKETING_FOREVER : detail::whole_ms(*wait_timeout);
+            options.wait_ms = detail::whole_ms(*wait_timeout);
         if (auto_extend)
             options.auto_extend = *auto_extend;
         return options;

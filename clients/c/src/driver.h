@@ -50,7 +50,8 @@ struct ticketing_client {
     int wake[2]; /* a pipe that wakes the pump from poll() */
     struct tk_identity wake_identity[2];
     bool is_pumping, must_wake;
-    bool has_loop; /* the program calls ticketing_process() */
+    bool has_loop;      /* the program calls ticketing_process() */
+    int64_t checked_ns; /* when ticketing_ticket_check() last returned */
     struct ticketing_call *pump;
     int watched_fd;
     short watched_events;
@@ -91,6 +92,7 @@ struct ticketing_ticket {
     ticketing_client *client;
     unsigned generation;
     struct tk_ticket *ticket;
+    struct tk_ticket *copy; /* in a forked child: see tk_ticket_inherit() */
 };
 
 ticketing_client *tk_client_new(void);
@@ -130,6 +132,11 @@ void tk_wants(ticketing_client *client, int *fd, short *events, int64_t *due_ns)
 ticketing_call *tk_call_new(ticketing_client *client);
 /* Waits until the call completes, the timeout expires or the client is closed. */
 void tk_wait(ticketing_client *client, ticketing_call *call, int64_t timeout_ms);
+/*
+ * Does the I/O until a held ticket has a connection and no unanswered renewal, or until `until_ns`.
+ * Returns at once if another thread or an event loop runs the client.
+ */
+void tk_catch_up(ticketing_client *client, const struct tk_ticket *ticket, int64_t until_ns);
 /* Waits for a call, then frees it, even if pthread_cancel() ends the thread. */
 ticketing_status tk_finish(ticketing_call *call, int64_t timeout_ms, ticketing_ticket **ticket, ticketing_error *error);
 ticketing_status tk_finish_inspect(ticketing_call *call, ticketing_inspection *inspection, ticketing_error *error);

@@ -91,20 +91,23 @@ static ticketing_status set_identity(ticketing_client *client, const ticketing_o
     return set_label(client, options, error);
 }
 
+/* No limit becomes more than a century, which can still be added to a time. */
+static int64_t timeout_ns(uint32_t ms) { return ms == TICKETING_WAIT_MS_FOREVER ? TK_NEVER / 2 : ms * TK_NS_PER_MS; }
+
 static ticketing_status set_times(struct tk_settings *settings, const ticketing_options *options,
                                   ticketing_error *error)
 {
     uint32_t connect_for_ms, reply_timeout_ms;
     if (tk_check_acquire_options(&options->acquire, &settings->defaults, error) != TICKETING_OK ||
-        tk_check_duration("connect_for_ms", options->connect_for_ms, &connect_for_ms, error) != TICKETING_OK ||
-        tk_check_duration("reply_timeout_ms", options->reply_timeout_ms, &reply_timeout_ms, error) != TICKETING_OK)
+        tk_check_timeout("connect_for_ms", options->connect_for_ms, &connect_for_ms, error) != TICKETING_OK ||
+        tk_check_timeout("reply_timeout_ms", options->reply_timeout_ms, &reply_timeout_ms, error) != TICKETING_OK)
         return error->status;
     if (reply_timeout_ms == 0) {
         *error = tk_error(TICKETING_INVALID_ARGUMENT, "reply_timeout_ms must be greater than 0");
         return error->status;
     }
-    settings->connect_for_ns = connect_for_ms * TK_NS_PER_MS;
-    settings->reply_timeout_ns = reply_timeout_ms * TK_NS_PER_MS;
+    settings->connect_for_ns = timeout_ns(connect_for_ms);
+    settings->reply_timeout_ns = timeout_ns(reply_timeout_ms);
     return TICKETING_OK;
 }
 

@@ -13,6 +13,19 @@ static ticketing_error forked_error(void)
     return tk_error(TICKETING_CLOSED, "the ticket belongs to the parent process");
 }
 
+static bool has_copy(const ticketing_ticket *ticket)
+{
+    return ticket->copy && ticket->copy->core == ticket->client->core;
+}
+
+/* Returns this process's copy of a ticket that belongs to the parent process. */
+static struct tk_ticket *inherited(ticketing_ticket *ticket)
+{
+    if (!has_copy(ticket))
+        ticket->copy = tk_ticket_inherit(ticket->client->core, ticket->ticket);
+    return ticket->copy;
+}
+
 static ticketing_status give(ticketing_error *to, const ticketing_error *error)
 {
     if (to && error->status != TICKETING_OK)
@@ -50,19 +63,36 @@ int64_t ticketing_ticket_expires_at_ms(ticketing_ticket *ticket)
     return now.tv_sec * INT64_C(1000) + (now.tv_nsec + left_ns) / TK_NS_PER_MS;
 }
 
+/*
+ * Returns how long a check may wait. A program that checks often needs no wait, and an outage must not
+ * stop its work, so the wait is no longer than the time since the last check.
+ */
+static int64_t patience_ns(const ticketing_ticket *ticket, int64_t now_ns)
+{
+    const ticketing_client *client = ticket->client;
+    int64_t away_ns = now_ns - tk_later(client->checked_ns, ticket->ticket->granted_ns);
+    return tk_earlier(away_ns, client->settings.reply_timeout_ns);
+}
+
 ticketing_status ticketing_ticket_check(ticketing_ticket *ticket, ticketing_error *error)
 {
     ticketing_client *client = ticket->client;
     ticketing_error result = {.status = TICKETING_OK};
     int64_t now_ns = tk_enter(client);
     if (!is_ours(ticket)) {
-        result = forked_error();
+        struct tk_ticket *copy = inherited(ticket);
+        result = tk_lose_if_over(copy, now_ns) ? tk_lost_error(copy) : forked_error();
+        tk_drive(client, now_ns);
     } else {
+        /* A hook may free the handle during the wait. */
+        struct tk_ticket *kept = tk_ticket_keep(ticket->ticket);
         tk_process(client); /* There may be unread data from the server. */
-        if (tk_look_up(client))
-            now_ns = tk_clock_ns();
-        if (tk_lose_if_over(ticket->ticket, now_ns))
-            result = tk_lost_error(ticket->ticket);
+        tk_look_up(client);
+        tk_catch_up(client, kept, now_ns + patience_ns(ticket, now_ns));
+        client->checked_ns = now_ns = tk_clock_ns();
+        if (tk_lose_if_over(kept, now_ns))
+            result = tk_lost_error(kept);
+        tk_ticket_drop(kept);
         tk_drive(client, now_ns);
     }
     tk_leave(client);
@@ -113,6 +143,9 @@ void ticketing_ticket_free(ticketing_ticket *ticket)
             call = release_unattended(client, ticket->ticket, now_ns);
         tk_ticket_drop(ticket->ticket);
         tk_drive(client, now_ns);
+    } else if (has_copy(ticket)) {
+        tk_ticket_drop(ticket->copy);
+        tk_drive(client, now_ns);
     }
     tk_leave_for_good(client);
     free(ticket);
@@ -133,15 +166,15 @@ static ticketing_call *begin(ticketing_ticket *ticket, enum about about, uint32_
     ticketing_client *client = ticket->client;
     int64_t now_ns = tk_enter(client);
     ticketing_call *call = tk_call_new(client);
-    if (!is_ours(ticket)) {
+    if (about == LOSS) {
+        tk_when_lost(is_ours(ticket) ? ticket->ticket : inherited(ticket), &call->call, now_ns);
+    } else if (!is_ours(ticket)) {
         ticketing_error error = forked_error();
         tk_call_end(client->core, &call->call, NULL, &error);
     } else if (about == RELEASE) {
         tk_release(ticket->ticket, &call->call, now_ns);
-    } else if (about == EXTEND) {
-        tk_extend(ticket->ticket, lease_ms, &call->call, now_ns);
     } else {
-        tk_when_lost(ticket->ticket, &call->call, now_ns);
+        tk_extend(ticket->ticket, lease_ms, &call->call, now_ns);
     }
     tk_drive(client, now_ns);
     tk_leave(client);

@@ -173,3 +173,24 @@ void tk_wait(ticketing_client *client, ticketing_call *call, int64_t timeout_ms)
     }
     tk_call_next_pump(client);
 }
+
+static bool is_behind(const struct tk_ticket *ticket)
+{
+    enum tk_link_state state = ticket->core->link.state;
+    return ticket->state == TK_HELD && state != TK_LINK_IDLE && (state != TK_LINK_READY || ticket->extending);
+}
+
+void tk_catch_up(ticketing_client *client, const struct tk_ticket *ticket, int64_t until_ns)
+{
+    if (client->has_loop || !is_behind(ticket))
+        return;
+    int cancel_state; /* Ticket::lost() is noexcept, and must not be unwound. */
+    tk_unshield(client);
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    while (!client->is_pumping && is_behind(ticket) && tk_clock_ns() < until_ns)
+        if (!tk_look_up(client))
+            pump(client, NULL, until_ns);
+    tk_call_next_pump(client);
+    tk_unshield(client);
+    pthread_setcancelstate(cancel_state, &cancel_state);
+}

@@ -13,7 +13,7 @@ target_link_libraries(event_loop PRIVATE ticketing)
 target_compile_options(event_loop PRIVATE -Wall -Wextra)
 
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
-                           sharing_test.cpp)
+                           sharing_test.cpp turns_test.cpp)
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
 add_dependencies(server_test event_loop)

@@ -201,7 +201,8 @@ static void every_call_ends_whatever_the_server_does(void)
     while (rig_sent(&rig))
         continue;
     tk_release(held->ticket, releasing, rig.now_ns);
-    rig_wait(&rig, 1400);
+    rig_wait(&rig, 500); /* One jump past this deadline would be a stall. */
+    rig_wait(&rig, 900);
     CHECK(!waiting->is_done);
     rig_wait(&rig, 100);
     CHECK(waiting->error.status == TICKETING_TIMEOUT && !releasing->is_done);

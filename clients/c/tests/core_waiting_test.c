@@ -128,11 +128,66 @@ static void a_late_timer_is_excused_once(void)
     rig_end(&rig);
 }
 
+/* REQ-HOST-STALL */
+static void a_late_client_gets_time_to_finish_what_it_began(void)
+{
+    struct rig rig;
+    rig_begin(&rig);
+    uint64_t attempt = rig.core->link.serial;
+    struct tk_call *call = rig_acquire(&rig, "k", 600000, 0, 0);
+    rig_wait(&rig, 11000);
+    CHECK(!call->is_done && rig.core->link.serial == attempt && tk_link_exists(&rig.core->link));
+    rig_welcome(&rig, 3600);
+    CHECK(rig_sent(&rig));
+    rig_reply(&rig, 'A', rig.core->last_id, 8, U(7), 8, U(0), 4, END);
+    CHECK(call->ticket);
+    rig_wait(&rig, 600000); /* REQ-HOST-EXPIRED: a lease gets no such time. */
+    CHECK(call->ticket->state == TK_LOST);
+    rig_free(call);
+    rig_end(&rig);
+}
+
+/* REQ-HOST-STALL REQ-HOSTILE-SLOW */
+static void a_client_that_is_always_late_still_times_out(void)
+{
+    struct rig rig;
+    connect_to(&rig, TICKETING_ROLE_STANDALONE, 3600);
+    struct tk_call *call = rig_acquire(&rig, "k", 600000, 0, 0);
+    for (int turn = 0; turn < 4; turn++)
+        rig_wait(&rig, 20000);
+    CHECK(!call->is_done);
+    rig_wait(&rig, 20000);
+    CHECK(call->is_done && call->error.status == TICKETING_CONNECTION);
+    rig_free(call);
+    rig_end(&rig);
+}
+
+/* REQ-HOST-STALL */
+static void an_attempt_that_the_server_ends_during_a_stall_is_repeated_once(void)
+{
+    struct rig rig;
+    const ticketing_error closed = tk_error(TICKETING_CONNECTION, "the server closed the connection");
+    struct tk_call *opening = rig_call();
+    rig_begin(&rig);
+    tk_core_open(rig.core, opening, rig.now_ns);
+    for (int attempt = 0; attempt < 2; attempt++) {
+        CHECK(!opening->is_done);
+        rig.now_ns += 6 * TK_NS_PER_S;
+        tk_core_disconnected(rig.core, &rig.core->link, &closed, rig.now_ns);
+    }
+    CHECK(opening->error.status == TICKETING_CONNECTION);
+    rig_free(opening);
+    rig_end(&rig);
+}
+
 int main(void)
 {
     RUN(a_key_is_logged_again_only_after_its_backlog_has_ended);
     RUN(one_index_of_held_keys_serves_all_older_calls);
     RUN(a_silent_leader_gets_a_ping_and_then_a_scout);
     RUN(a_late_timer_is_excused_once);
+    RUN(a_late_client_gets_time_to_finish_what_it_began);
+    RUN(a_client_that_is_always_late_still_times_out);
+    RUN(an_attempt_that_the_server_ends_during_a_stall_is_repeated_once);
     return 0;
 }

@@ -93,7 +93,7 @@ TEST(closing_needs_no_resolver)
     shared().expect_empty();
 }
 
-// A private CA, and a server that asks for a client certificate and has one for 127.0.0.1 and a.nodes.test.
+// A private CA, and a server that asks for a client certificate and has one for 127.0.0.1 and two names.
 struct Tls {
     Folder folder;
     std::optional<Server> server;
@@ -102,8 +102,9 @@ struct Tls {
     {
         certify("ca", "");
         for (const char *name : {"server", "client"})
-            certify(name, " -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1,DNS:a.nodes.test"
-                          " -addext basicConstraints=critical,CA:FALSE");
+            certify(name,
+                    " -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1,DNS:a.nodes.test,DNS:lock_server"
+                    " -addext basicConstraints=critical,CA:FALSE");
         server.emplace(std::vector<std::string>{"--tls-cert", folder / "server.pem", "--tls-key", folder / "server.key",
                                                 "--tls-client-ca", folder / "ca.pem"});
     }
@@ -138,6 +139,26 @@ TEST(mutual_tls)
     stranger.tls_ca = tls().options().tls_ca;
     CHECK(status_of([&] { Client refused(url, stranger); }) == TICKETING_CONNECTION);
     CHECK(says(error_of([&] { Client distrustful(url); }), "not trusted"));
+}
+
+TEST(a_host_name_may_have_an_underscore)
+{
+    addresses = {"127.0.0.1"};
+    Client("ticketings://lock_server:" + tls().server->port(), tls().options()).ping();
+}
+
+// REQ-HOST-STALL: the connect timeout of three seconds ends before the client has begun its handshake.
+SLOW_TEST(a_busy_program_gets_time_for_its_tls_handshake)
+{
+    Client client = Client::lazy(tls().server->url(), tls().options());
+    ticketing_call *call;
+    CHECK(ticketing_begin_ping(client.get(), &call, nullptr) == TICKETING_OK);
+    int first = ticketing_descriptor(client.get());
+    std::this_thread::sleep_for(4s);
+    ticketing_process(client.get());
+    CHECK(ticketing_descriptor(client.get()) == first);
+    CHECK(ticketing_call_wait(call, -1, nullptr, nullptr) == TICKETING_OK);
+    ticketing_call_free(call);
 }
 
 // REQ-TLS-VERIFY

@@ -68,3 +68,29 @@ TEST(a_secret_file_is_read_for_each_connection)
         reconnect_after(change);
     CHECK(warnings == 1);
 }
+
+TEST(every_timeout_can_be_unlimited)
+{
+    ticketing::Options options;
+    options.connect_for = options.reply_timeout = ticketing::forever;
+    options.acquire.wait_timeout = std::chrono::nanoseconds::max();
+    Client(shared().url(), options).acquire("k").release();
+}
+
+// In practice, seconds::max() becomes -1s when the caller's code converts it to nanoseconds.
+TEST(a_timeout_that_has_overflowed_is_explained)
+{
+    auto explains = [](const ticketing::Error &error) {
+        return error.status() == TICKETING_INVALID_ARGUMENT && says(error, "-1000 ms") &&
+               says(error, "seconds::max()") && says(error, "ticketing::forever");
+    };
+    Client client = Client::lazy(shared().url());
+    CHECK(explains(error_of([&] { client.acquire("k", {{}, -1s}); })));
+    for (auto field : {&ticketing::Options::connect_for, &ticketing::Options::reply_timeout}) {
+        ticketing::Options options;
+        options.*field = -1s;
+        CHECK(explains(error_of([&] { Client::lazy(shared().url(), options); })));
+    }
+    CHECK(says(error_of([&] { client.acquire("k", lease(-1s)); }), "auto_extend"));
+    CHECK(status_of([&] { client.acquire("k", {{}, -1ns}); }) == TICKETING_INVALID_ARGUMENT);
+}

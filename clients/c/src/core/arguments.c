@@ -108,11 +108,14 @@ struct tk_quoted tk_quote(const struct tk_keys *keys)
     return quoted;
 }
 
-ticketing_status tk_check_duration(const char *name, int64_t given, uint32_t *ms, ticketing_error *error)
+ticketing_status tk_check_timeout(const char *name, int64_t given, uint32_t *ms, ticketing_error *error)
 {
-    if (given < 0 || given > TICKETING_WAIT_MS_MAX)
-        return REFUSE(error, "%s is %" PRId64 " ms: it must be 0 to %u ms", name, given, TICKETING_WAIT_MS_MAX);
-    *ms = (uint32_t)given;
+    if (given != TICKETING_FOREVER && (given < 0 || given > TICKETING_WAIT_MS_MAX))
+        return REFUSE(error,
+                      "%s is %" PRId64 " ms: it must be 0 to %u ms (for no limit, use TICKETING_FOREVER; in C++, use"
+                      " ticketing::forever, because a value such as seconds::max() overflows)",
+                      name, given, TICKETING_WAIT_MS_MAX);
+    *ms = given == TICKETING_FOREVER ? TICKETING_WAIT_MS_FOREVER : (uint32_t)given;
     return TICKETING_OK;
 }
 
@@ -121,7 +124,13 @@ ticketing_status tk_check_lease(int64_t given, uint32_t *lease_ms, ticketing_err
     if (given == 0)
         return REFUSE(error, "the lease must be greater than 0 (start with TICKETING_ACQUIRE_OPTIONS for the"
                              " default)");
-    return tk_check_duration("the lease", given, lease_ms, error);
+    if (given < 0 || given > TICKETING_LEASE_MS_MAX)
+        return REFUSE(error,
+                      "the lease is %" PRId64 " ms: it must be 1 to %u ms (to hold a key without a limit, set"
+                      " auto_extend; in C++, a value such as seconds::max() overflows)",
+                      given, TICKETING_LEASE_MS_MAX);
+    *lease_ms = (uint32_t)given;
+    return TICKETING_OK;
 }
 
 ticketing_status tk_check_acquire_options(const ticketing_acquire_options *given, struct tk_acquire_options *options,
@@ -140,10 +149,8 @@ ticketing_status tk_check_acquire_options(const ticketing_acquire_options *given
     options->has_wait = given->wait_ms != TICKETING_DEFAULT;
     if (options->has_lease && tk_check_lease(given->lease_ms, &options->lease_ms, error) != TICKETING_OK)
         return error->status;
-    if (given->wait_ms == TICKETING_FOREVER)
-        options->wait_ms = TICKETING_WAIT_MS_FOREVER;
-    else if (options->has_wait)
-        return tk_check_duration("the wait", given->wait_ms, &options->wait_ms, error);
+    if (options->has_wait)
+        return tk_check_timeout("the wait", given->wait_ms, &options->wait_ms, error);
     return TICKETING_OK;
 }
 

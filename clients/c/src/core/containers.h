@@ -59,6 +59,7 @@ struct tk_alarm {
     uint64_t number;
     size_t place; /* heap index plus one; 0 if not in the heap */
     enum tk_owner owner;
+    unsigned stalls; /* how often the client was late for this timeout */
 };
 
 /* Keeps all deadlines in one heap, so that the driver needs only one timer. */
@@ -75,6 +76,13 @@ void tk_alarm_clear(struct tk_deadlines *deadlines, struct tk_alarm *alarm);
 int64_t tk_next_due(const struct tk_deadlines *deadlines);
 /* Removes and returns the earliest expired alarm. Returns NULL if no alarm has expired. */
 struct tk_alarm *tk_pop_due(struct tk_deadlines *deadlines, int64_t now_ns);
+/* Whether the alarm's deadline is so far in the past that the client can't have been running. */
+bool tk_alarm_is_overdue(const struct tk_alarm *alarm, int64_t now_ns);
+/*
+ * Postpones an overdue timeout, and returns whether it did. Reading the socket first is not enough,
+ * because the server may be waiting for the client's next step.
+ */
+bool tk_alarm_excuse(struct tk_deadlines *deadlines, struct tk_alarm *alarm, int64_t now_ns);
 
 static inline int64_t tk_earlier(int64_t one, int64_t other) { return one < other ? one : other; }
 

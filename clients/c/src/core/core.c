@@ -61,11 +61,24 @@ void tk_core_receive(struct tk_core *core, struct tk_link *link, const uint8_t *
     tk_finish_close_if_answered(core, now_ns);
 }
 
+/* Whether an alarm ends a wait for the server, as opposed to a lease, a pause or a silence. */
+static bool is_timeout(struct tk_alarm *alarm, int64_t now_ns)
+{
+    if (alarm->owner == TK_OWNER_REQUEST)
+        return now_ns >= TK_CONTAINER(alarm, struct tk_request, alarm)->bound_ns;
+    if (alarm->owner != TK_OWNER_LINK)
+        return alarm->owner == TK_OWNER_CLOSING;
+    enum tk_link_state state = TK_CONTAINER(alarm, struct tk_link, alarm)->state;
+    return state >= TK_LINK_RESOLVING && state <= TK_LINK_HELLO_SENT;
+}
+
 /* Handles all expired deadlines, earliest first. */
 void tk_core_on_time(struct tk_core *core, int64_t now_ns)
 {
     struct tk_news news;
     for (struct tk_alarm *alarm; (alarm = tk_pop_due(&core->deadlines, now_ns));) {
+        if (is_timeout(alarm, now_ns) && tk_alarm_excuse(&core->deadlines, alarm, now_ns))
+            continue;
         switch (alarm->owner) {
         case TK_OWNER_REQUEST:
             tk_request_due(core, TK_CONTAINER(alarm, struct tk_request, alarm), now_ns);

@@ -80,7 +80,8 @@ void tk_keys_free(struct tk_keys *keys);
 /* Formats keys for use in a message. */
 struct tk_quoted tk_quote(const struct tk_keys *keys);
 ticketing_status tk_check_lease(int64_t given, uint32_t *lease_ms, ticketing_error *error);
-ticketing_status tk_check_duration(const char *name, int64_t given, uint32_t *ms, ticketing_error *error);
+/* Converts TICKETING_FOREVER to TICKETING_WAIT_MS_FOREVER. */
+ticketing_status tk_check_timeout(const char *name, int64_t given, uint32_t *ms, ticketing_error *error);
 ticketing_status tk_check_acquire_options(const ticketing_acquire_options *given, struct tk_acquire_options *options,
                                           ticketing_error *error);
 ticketing_status tk_check_secret(const char *secret, ticketing_error *error);
@@ -281,6 +282,11 @@ struct tk_ticket **tk_tickets_in_order(struct tk_core *core, size_t *count);
 void tk_tickets_free(struct tk_ticket **tickets, size_t count);
 void tk_granted(struct tk_core *core, struct tk_request *request, uint64_t token, uint32_t waited_ms, int64_t now_ns);
 void tk_adopted(struct tk_core *core, struct tk_request *request, uint32_t lease_ms, int64_t now_ns);
+/*
+ * Copies a ticket of the parent process into a forked child's core. The copy only expires. It is in no
+ * table, so nothing is ever sent for it.
+ */
+struct tk_ticket *tk_ticket_inherit(struct tk_core *core, const struct tk_ticket *parents);
 void tk_hand_out(struct tk_ticket *ticket, int64_t now_ns);
 void tk_ticket_set_due(struct tk_ticket *ticket);
 void tk_ticket_due(struct tk_ticket *ticket, int64_t now_ns);

@@ -1,4 +1,9 @@
-#include "containers.h"
+#include "core.h"
+
+#define OVERDUE_NS (100 * TK_NS_PER_MS)
+#define EXCUSE_NS_MAX TK_NS_PER_S
+/* Enough for the steps of a TLS connection. A client that is always late must still leave a dead server. */
+enum { EXCUSES_MAX = 4 };
 
 static bool is_before(const struct tk_alarm *one, const struct tk_alarm *other)
 {
@@ -69,4 +74,15 @@ struct tk_alarm *tk_pop_due(struct tk_deadlines *deadlines, int64_t now_ns)
     struct tk_alarm *alarm = deadlines->heap[0];
     tk_alarm_clear(deadlines, alarm);
     return alarm;
+}
+
+bool tk_alarm_is_overdue(const struct tk_alarm *alarm, int64_t now_ns) { return now_ns - alarm->due_ns > OVERDUE_NS; }
+
+bool tk_alarm_excuse(struct tk_deadlines *deadlines, struct tk_alarm *alarm, int64_t now_ns)
+{
+    if (!tk_alarm_is_overdue(alarm, now_ns) || alarm->stalls >= EXCUSES_MAX)
+        return false;
+    alarm->stalls++;
+    tk_alarm_set(deadlines, alarm, alarm->owner, now_ns + tk_earlier(now_ns - alarm->due_ns, EXCUSE_NS_MAX));
+    return true;
 }

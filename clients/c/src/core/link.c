@@ -57,6 +57,7 @@ static void begin_attempt(struct tk_link *link, bool falls_back, int64_t now_ns)
     link->state = is_name ? TK_LINK_RESOLVING : TK_LINK_CONNECTING;
     link->answered = false;
     link->falls_back = falls_back;
+    link->alarm.stalls = 0;
     set_alarm(link, now_ns + (is_name ? TICKETING_CLIENT_RESOLVE_TIMEOUT_MS : connect_ms(link)) * TK_NS_PER_MS);
 }
 
@@ -70,6 +71,7 @@ void tk_link_try_next(struct tk_link *link, int64_t now_ns, struct tk_news *news
     link->endpoint = attempt.endpoint;
     link->ip = attempt.ip;
     begin_attempt(link, false, now_ns);
+    link->may_repeat = link->state == TK_LINK_CONNECTING;
 }
 
 void tk_link_resolved(struct tk_link *link, const struct tk_addresses *addresses, int64_t now_ns, struct tk_news *news)
@@ -134,9 +136,15 @@ void tk_link_rest(struct tk_link *link, int64_t until_ns)
  */
 void tk_link_leave(struct tk_link *link, const ticketing_error *error, int64_t now_ns, struct tk_news *news)
 {
+    bool was_stalled = link->alarm.stalls > 0 || tk_alarm_is_overdue(&link->alarm, now_ns);
     set_alarm(link, TK_NEVER);
     forget_input(link);
     if (link->state != TK_LINK_READY) {
+        if (was_stalled && link->may_repeat) { /* The server may have given up waiting for the hello. */
+            link->may_repeat = false;
+            begin_attempt(link, link->falls_back, now_ns);
+            return;
+        }
         tk_rounds_failed(&link->rounds, &link->endpoint, error);
         if (error->status == TICKETING_AUTH && link->service.is_known && strcmp(link->secret, link->served_secret) != 0)
             begin_attempt(link, true, now_ns);
@@ -259,6 +267,7 @@ void tk_link_receive(struct tk_link *link, const uint8_t *data, size_t size, int
     link->input = data;
     link->input_size = size;
     if (link->state == TK_LINK_CONNECTING) {
+        link->alarm.stalls += tk_alarm_is_overdue(&link->alarm, now_ns); /* The hello replaces the deadline. */
         const char *wrong = tk_link_read_greeting(link, now_ns, news);
         if (wrong)
             tk_link_broke(link, wrong, now_ns, news);
@@ -327,6 +336,7 @@ void tk_link_due(struct tk_link *link, bool awaits_reply, int64_t now_ns, struct
     default:
         return;
     }
+    link->may_repeat = false;
     tk_rounds_timed_out(&link->rounds, &(struct tk_attempt){link->endpoint, link->ip});
     tk_link_leave(link, &error, now_ns, news);
 }

@@ -196,6 +196,7 @@ struct tk_link {
     char secret[TICKETING_SECRET_BYTES_MAX + 1];        /* of the latest hello */
     char served_secret[TICKETING_SECRET_BYTES_MAX + 1]; /* of the latest connection that became ready */
     bool falls_back; /* this attempt uses `served_secret`, because the new one was refused */
+    bool may_repeat; /* the attempt is made again if the server ends it after a stall of the client */
     uint8_t version; /* of the latest hello */
     uint8_t greeting[TICKETING_GREETING_BYTES], nonce[TICKETING_CLIENT_NONCE_BYTES];
     size_t greeting_size;

@@ -94,6 +94,23 @@ static struct tk_ticket *enter(struct tk_core *core, uint64_t token, struct tk_r
     return ticket;
 }
 
+struct tk_ticket *tk_ticket_inherit(struct tk_core *core, const struct tk_ticket *parents)
+{
+    struct tk_ticket *ticket = tk_allocate(sizeof *ticket);
+    ticket->core = core;
+    ticket->entry.key = parents->entry.key;
+    ticket->keys = tk_keys_keep(parents->keys);
+    ticket->state = parents->state;
+    ticket->reason = parents->reason;
+    ticket->expires_ns = parents->expires_ns;
+    ticket->extend_ns = TK_NEVER;
+    tk_list_init(&ticket->deferred);
+    tk_list_init(&ticket->release_calls);
+    tk_list_init(&ticket->loss_calls);
+    tk_ticket_set_due(ticket);
+    return tk_ticket_keep(ticket);
+}
+
 /*
  * Returns the safety margin needed to cover clock drift over the given duration. The result is
  * rounded up.

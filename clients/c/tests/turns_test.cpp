@@ -1,0 +1,125 @@
+// Tests a program that is busy, or has forked, and so gives the client few turns or none.
+#include "server.hpp"
+
+#include <csignal>
+#include <sys/wait.h>
+#include <thread>
+#include <unistd.h>
+
+using std::chrono::steady_clock;
+using std::this_thread::sleep_for;
+
+static AcquireOptions renewed(std::chrono::nanoseconds lasts) { return {lasts, {}, true}; }
+
+// Runs `body` in a forked child, which exits without destructors unless `body` calls exit().
+static void in_a_child(const std::function<void()> &body)
+{
+    pid_t child = fork();
+    if (child == 0) {
+        alarm(static_cast<unsigned>(patience() / 1s));
+        body();
+        _exit(0);
+    }
+    int status;
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+}
+
+// REQ-HOST-TURNS: the server closes the connection during every step, after three silent seconds.
+SLOW_TEST(a_check_between_long_steps_keeps_the_ticket)
+{
+    Server server({"--keepalive", "1s"});
+    auto step = 3s + 5 * unit();
+    Client client(server.url(), server.patient());
+    Ticket ticket = client.acquire("k", renewed(7 * step / 2));
+    for (int i = 0; i < 4; i++) {
+        sleep_for(step);
+        CHECK(!ticket.lost());
+    }
+    ticket.release();
+}
+
+// REQ-HOST-TURNS
+SLOW_TEST(a_silent_server_holds_up_neither_frequent_checks_nor_an_event_loop)
+{
+    Server server;
+    Client plain(server.url(), server.patient()), looping(server.url(), server.patient());
+    Ticket often = plain.acquire("a", renewed(1h)), seldom = looping.acquire("b", renewed(1h));
+    ticketing_process(looping.get());
+    often.check();
+    server.signal(SIGSTOP);
+    drop_connection(plain);
+    drop_connection(looping);
+    auto began = steady_clock::now();
+    for (int i = 0; i < 100; i++)
+        often.check();
+    CHECK(steady_clock::now() - began < 50 * unit());
+    sleep_for(20 * unit());
+    began = steady_clock::now();
+    seldom.check();
+    CHECK(steady_clock::now() - began < 10 * unit());
+    server.signal(SIGCONT);
+}
+
+SLOW_TEST(a_hook_may_free_the_ticket_that_is_being_checked)
+{
+    std::optional<Ticket> ticket;
+    ticketing::Options options = shared().patient();
+    options.on_event = [&](const ticketing_event &event) {
+        if (event.kind == TICKETING_EVENT_EXTENDED)
+            ticket.reset();
+    };
+    Client client(shared().url(), options);
+    ticket = client.acquire("k", renewed(1h));
+    drop_connection(client);
+    while (ticket) {
+        sleep_for(5 * unit());
+        CHECK(ticketing_ticket_check(ticket->get(), nullptr) == TICKETING_OK);
+    }
+    shared().expect_empty();
+}
+
+// REQ-HOST-STALL: the server gives up on the hello after five seconds.
+SLOW_TEST(a_program_that_is_busy_while_it_connects_gets_its_connection)
+{
+    std::string url = shared().url();
+    ticketing_client *client;
+    ticketing_call *call;
+    CHECK(ticketing_begin_connect(url.c_str(), nullptr, &client, &call, nullptr) == TICKETING_OK);
+    sleep_for(5s + 10 * unit());
+    CHECK(ticketing_call_wait(call, -1, nullptr, nullptr) == TICKETING_OK);
+    ticketing_call_free(call);
+    ticketing_client_free(client);
+}
+
+// REQ-HOST-EXPIRED REQ-FORK-TICKETS
+SLOW_TEST(an_inherited_ticket_is_lost_when_its_lease_ends)
+{
+    Client client(shared().url(), shared().patient());
+    Ticket lasting = client.acquire("a", lease(1h));
+    Ticket awaited = client.acquire("b", renewed(3 * unit())), polled = client.acquire("c", lease(3 * unit()));
+    in_a_child([&] {
+        CHECK(!lasting.lost() && !lasting.wait_lost(1ms) && lasting.remaining() == 0ms);
+        CHECK(status_of([&] { lasting.check(); }) == TICKETING_CLOSED);
+        CHECK(awaited.wait_lost(patience()) && awaited.lost());
+        eventually("the ticket is lost", [&] { return polled.lost(); });
+        CHECK(error_of([&] { polled.check(); }).reason() == TICKETING_LOST_EXPIRED);
+        CHECK(status_of([&] { polled.release(); }) == TICKETING_CLOSED);
+        Ticket freed = std::move(lasting);
+    });
+    lasting.release(); // This throws if the child has released it.
+}
+
+SLOW_TEST(a_child_adopts_what_was_handed_over_before_the_fork)
+{
+    Client client(shared().url(), shared().patient());
+    std::string reference = client.acquire("k", lease(1h)).hand_over();
+    in_a_child([&] { client.adopt(reference, renewed(1h)).release(); });
+    shared().expect_empty();
+}
+
+SLOW_TEST(a_freed_ticket_is_released_even_if_its_client_is_never_closed)
+{
+    std::string url = shared().url();
+    in_a_child([&] { (new Client(url))->acquire("k", lease(1h)); });
+    shared().expect_empty();
+}
