@@ -14,6 +14,6 @@ stamp="build/$name/sources.sum"
 sum=$({ dotnet --list-sdks; find ./*.props src adapter aspnetcore/*.props aspnetcore/src "$project" -type f -exec cksum {} + | sort; } | cksum)
 if [ ! -f "build/$name/Release/$name.dll" ] || [ "$sum" != "$(cat "$stamp" 2> /dev/null)" ]; then
     rm -f "$stamp"
-    dotnet build "$project" -c Release -nologo -v quiet -nodeReuse:false -p:UseSharedCompilation=false 9>&-
+    dotnet build "$project" -c Release -nologo -v quiet --disable-build-servers 9>&-
     echo "$sum" > "$stamp"
 fi

@@ -9,7 +9,7 @@ python3 -m ticketing_server --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --rea
 server=$!
 trap 'kill $server; wait; rm -rf "$folder"' EXIT
 
-build() { dotnet build "$1" -nologo -v quiet -nodeReuse:false -p:UseSharedCompilation=false -o "$1/out"; }
+build() { dotnet build "$1" -nologo -v quiet --disable-build-servers -o "$1/out"; }
 
 # Builds source files against today's libraries, as the program $folder/NAME/out/program.dll.
 program() {
