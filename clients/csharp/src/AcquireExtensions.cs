@@ -1,6 +1,7 @@
 using System;
 using System.Collections.Generic;
 using System.ComponentModel;
+using System.Linq;
 using System.Threading;
 using System.Threading.Tasks;
 using Ticketing.Core;
@@ -67,30 +68,41 @@ namespace Ticketing
         public static Task<Ticket?> TryAcquireAsync(
             this ITicketingClient client, LockKey key, TimeSpan timeout, AcquireOptions? options = null,
             CancellationToken cancellationToken = default) =>
-            TryAsync(timeout, options, timed => client.AcquireAsync(key, timed, cancellationToken));
+            client is TicketingClient own
+                ? own.TakeAsync(new[] { key }, options, given => Arguments.Terms(Timed(timeout, given)), isTry: true,
+                                cancellationToken)
+                : TryAsync(timeout, options, timed => client.AcquireAsync(key, timed, cancellationToken));
 
         /// <summary>Waits for a set of keys for a limited time. Returns null if it was not granted in time.</summary>
         public static Task<Ticket?> TryAcquireSetAsync(
             this ITicketingClient client, IEnumerable<LockKey> keys, TimeSpan timeout, AcquireOptions? options = null,
             CancellationToken cancellationToken = default) =>
-            TryAsync(timeout, options, timed => client.AcquireSetAsync(keys, timed, cancellationToken));
+            client is TicketingClient own
+                ? own.TakeAsync(keys, options, given => Arguments.Terms(Arguments.Unshared("a set", Timed(timeout, given))),
+                                isTry: true, cancellationToken)
+                : TryAsync(timeout, options, timed => client.AcquireSetAsync(keys, timed, cancellationToken));
 
         /// <summary>Waits for a set of string keys for a limited time. Returns null if it was not granted in time.</summary>
         public static Task<Ticket?> TryAcquireSetAsync(
             this ITicketingClient client, IEnumerable<string> keys, TimeSpan timeout, AcquireOptions? options = null,
             CancellationToken cancellationToken = default) =>
-            TryAsync(timeout, options, timed => client.AcquireSetAsync(keys, timed, cancellationToken));
+            client.TryAcquireSetAsync(keys?.Select(key => new LockKey(key))!, timeout, options, cancellationToken);
 
-        private static async Task<Ticket?> TryAsync(TimeSpan timeout, AcquireOptions? options,
-                                                    Func<AcquireOptions, Task<Ticket>> acquire)
+        private static AcquireOptions Timed(TimeSpan timeout, AcquireOptions? options)
         {
             if (options != null && (options.WaitForever || options.WaitTimeout != null))
                 throw Failure.Invalid("the call has its own timeout: remove WaitTimeout and WaitForever");
             var timed = options?.Copy() ?? new AcquireOptions();
             timed.WaitTimeout = timeout;
+            return timed;
+        }
+
+        private static async Task<Ticket?> TryAsync(TimeSpan timeout, AcquireOptions? options,
+                                                    Func<AcquireOptions, Task<Ticket>> acquire)
+        {
             try
             {
-                return await acquire(timed).ConfigureAwait(false);
+                return await acquire(Timed(timeout, options)).ConfigureAwait(false);
             }
             catch (TicketingException late) when (late.IsTimeout)
             {

@@ -100,12 +100,23 @@ namespace Ticketing
         /// <exception cref="TicketingException"><see cref="ErrorKind.Lost"/> if the ticket was lost.
         /// <see cref="ErrorKind.Auth"/> if the servers reject the client's
         /// secret, in which case the client keeps retrying the release.</exception>
-        public async Task ReleaseAsync(CancellationToken cancellationToken = default)
+        public Task ReleaseAsync(CancellationToken cancellationToken = default)
         {
             var call = new Call();
-            StartRelease(call);
-            using (cancellationToken.Register(() => call.Cancel(cancellationToken)))
-                await call.Task.ConfigureAwait(false);
+            try
+            {
+                if (cancellationToken.CanBeCanceled && !cancellationToken.IsCancellationRequested)
+                    call.Registration = cancellationToken.Register(() => call.Cancel(cancellationToken));
+                StartRelease(call);
+                if (cancellationToken.IsCancellationRequested)
+                    call.Cancel(cancellationToken);
+                return call.CallersTask;
+            }
+            catch (Exception problem)
+            {
+                call.Registration.Dispose();
+                return Call.FailedAsync<bool>(problem);
+            }
         }
 
         /// <summary>Extends the lease to the given duration from now. The lease is never shortened.</summary>
@@ -116,11 +127,18 @@ namespace Ticketing
         /// <exception cref="TicketingException"><see cref="ErrorKind.Lost"/> if the ticket was lost, <see
         /// cref="ErrorKind.NotHeld"/> if it was released or handed over, or <see
         /// cref="ErrorKind.Connection"/> if the server did not reply in time.</exception>
-        public async Task ExtendAsync(TimeSpan lease, CancellationToken cancellationToken = default)
+        public Task ExtendAsync(TimeSpan lease, CancellationToken cancellationToken = default)
         {
-            var leaseMs = Arguments.WholeMs("the lease", lease, canBeZero: false);
-            await driver.CallAsync((core, call, nowNs) => core.Tickets.Extend(held, leaseMs, call, nowNs), cancellationToken)
-                .ConfigureAwait(false);
+            try
+            {
+                var leaseMs = Arguments.WholeMs("the lease", lease, canBeZero: false);
+                return driver.CallAsync(new Call(), (core, call, nowNs) => core.Tickets.Extend(held, leaseMs, call, nowNs),
+                                        cancellationToken);
+            }
+            catch (TicketingException problem)
+            {
+                return Task.FromException(problem);
+            }
         }
 
         /// <summary>Gives up the ticket without releasing it, and returns a reference for <see

@@ -18,6 +18,7 @@ namespace Ticketing
     public sealed class TicketingClient : ITicketingClient
     {
         private readonly ClientDriver driver;
+        private readonly Func<HeldTicket?, Ticket> toTicket;
 
         /// <summary>Creates a client that connects on first use, so the server needn't be running
         /// yet.</summary>
@@ -29,7 +30,11 @@ namespace Ticketing
         {
         }
 
-        internal TicketingClient(ClientDriver driver) => this.driver = driver;
+        internal TicketingClient(ClientDriver driver)
+        {
+            this.driver = driver;
+            toTicket = held => new Ticket(driver, held!);
+        }
 
         internal ClientDriver Driver => driver;
 
@@ -42,68 +47,80 @@ namespace Ticketing
         /// <exception cref="TicketingException"><see cref="ErrorKind.Connection"/> if no server could be
         /// reached, <see cref="ErrorKind.Auth"/> if the secret is wrong, or <see
         /// cref="ErrorKind.InvalidArgument"/>.</exception>
-        public static async Task<TicketingClient> ConnectAsync(string? url = null, ClientOptions? options = null,
-                                                               CancellationToken cancellationToken = default)
+        public static Task<TicketingClient> ConnectAsync(string? url = null, ClientOptions? options = null,
+                                                         CancellationToken cancellationToken = default)
         {
-            cancellationToken.ThrowIfCancellationRequested();
-            var client = new TicketingClient(url, options);
-            var call = new Call();
             try
             {
-                client.driver.Do((core, nowNs) => core.Open(call, nowNs));
-                using (cancellationToken.Register(() => call.Cancel(cancellationToken)))
-                    await call.Task.ConfigureAwait(false);
-                return client;
+                cancellationToken.ThrowIfCancellationRequested();
+                var client = new TicketingClient(url, options);
+                var opened = new TaskCompletionSource<TicketingClient>(TaskCreationOptions.RunContinuationsAsynchronously);
+                // The pool won't do, because all of its threads may be blocked on this task.
+                Threads.Start("open", () =>
+                {
+                    try
+                    {
+                        client.Open(cancellationToken);
+                        opened.SetResult(client);
+                    }
+                    catch (OperationCanceledException)
+                    {
+                        opened.TrySetCanceled(cancellationToken);
+                    }
+                    catch (Exception problem)
+                    {
+                        opened.TrySetException(problem);
+                    }
+                });
+                return opened.Task;
             }
-            catch
+            catch (Exception problem)
             {
-                await client.DisposeAsync().ConfigureAwait(false);
-                throw;
+                return Call.FailedAsync<TicketingClient>(problem);
             }
         }
 
         /// <inheritdoc/>
-        public async Task<Ticket> AcquireAsync(LockKey key, AcquireOptions? options = null,
-                                               CancellationToken cancellationToken = default) =>
-            await AcquireAsync(new[] { key }, Arguments.Terms(options), cancellationToken).ConfigureAwait(false);
+        public Task<Ticket> AcquireAsync(LockKey key, AcquireOptions? options = null,
+                                         CancellationToken cancellationToken = default) =>
+            TakeAsync(new[] { key }, options, given => Arguments.Terms(given), isTry: false, cancellationToken)!;
 
         /// <inheritdoc/>
         public Task<Ticket?> TryAcquireAsync(LockKey key, AcquireOptions? options = null,
                                              CancellationToken cancellationToken = default) =>
-            TryAsync(new[] { key }, isSet: false, options, cancellationToken);
+            TakeAsync(new[] { key }, options, given => TryTerms(given), isTry: true, cancellationToken);
 
         /// <inheritdoc/>
-        public async Task<Ticket> AcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options = null,
-                                                  CancellationToken cancellationToken = default) =>
-            await AcquireAsync(keys, Arguments.Terms(Arguments.Unshared("a set", options)), cancellationToken)
-                .ConfigureAwait(false);
+        public Task<Ticket> AcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options = null,
+                                            CancellationToken cancellationToken = default) =>
+            TakeAsync(keys, options, given => Arguments.Terms(Arguments.Unshared("a set", given)), isTry: false,
+                      cancellationToken)!;
 
         /// <inheritdoc/>
         public Task<Ticket?> TryAcquireSetAsync(IEnumerable<LockKey> keys, AcquireOptions? options = null,
                                                 CancellationToken cancellationToken = default) =>
-            TryAsync(keys, isSet: true, options, cancellationToken);
+            TakeAsync(keys, options, given => TryTerms(Arguments.Unshared("a set", given)), isTry: true, cancellationToken);
 
         /// <inheritdoc/>
         public Task<Ticket> AdoptAsync(string reference, AcquireOptions? options = null,
                                        CancellationToken cancellationToken = default) =>
-            TicketAsync((core, call, nowNs) =>
+            driver.CallAsync(new Call<Ticket>(toTicket), (core, call, nowNs) =>
             {
                 var terms = Arguments.TermsWithoutWait(nameof(AdoptAsync), Arguments.Unshared(nameof(AdoptAsync), options), null);
                 return core.Adopt(reference, terms, call, nowNs);
             }, cancellationToken);
 
         /// <inheritdoc/>
-        public async Task<Inspection> InspectAsync(LockKey key, CancellationToken cancellationToken = default)
+        public Task<Inspection> InspectAsync(LockKey key, CancellationToken cancellationToken = default)
         {
             Request? request = null;
-            await driver.CallAsync((core, call, nowNs) => request = core.Inspect(key, call, nowNs), cancellationToken)
-                .ConfigureAwait(false);
-            return request!.Inspection!;
+            return driver.CallAsync(new Call<Inspection>(_ => request!.Inspection!),
+                                    (core, call, nowNs) => request = core.Inspect(key, call, nowNs), cancellationToken);
         }
 
         /// <inheritdoc/>
         public Task PingAsync(CancellationToken cancellationToken = default) =>
-            driver.CallAsync((core, call, nowNs) => core.Ping(call, nowNs), cancellationToken);
+            driver.CallAsync(new Call(), (core, call, nowNs) => core.Ping(call, nowNs), cancellationToken);
 
         /// <summary>Closes the client: cancels pending acquires, releases its tickets and
         /// disconnects.</summary>
@@ -130,32 +147,40 @@ namespace Ticketing
             Task.WaitAll(driver.Leftovers(), Clock.MsUntil(endsNs));
         }
 
-        private async Task<Ticket?> TryAsync(IEnumerable<LockKey> keys, bool isSet, AcquireOptions? options,
-                                             CancellationToken cancellationToken)
+        /// <summary>Acquires keys, with the terms that <paramref name="check"/> makes of the options.</summary>
+        internal Task<Ticket?> TakeAsync(IEnumerable<LockKey>? keys, AcquireOptions? options, Func<AcquireOptions?, Terms> check,
+                                         bool isTry, CancellationToken cancellationToken)
         {
-            var terms = Arguments.TermsWithoutWait("a try", isSet ? Arguments.Unshared("a set", options) : options,
-                                                   ConstantsGen.WaitMsTry);
             try
             {
-                return await AcquireAsync(keys, terms, cancellationToken).ConfigureAwait(false);
+                var terms = check(options);
+                var all = keys?.ToArray() ?? throw Failure.Invalid("the keys are null");
+                return driver.CallAsync(new Call<Ticket?>(toTicket) { IsTry = isTry },
+                                        (core, call, nowNs) => core.Acquire(all, terms, call, nowNs), cancellationToken);
             }
-            catch (TicketingException held) when (held.Kind == ErrorKind.Held)
+            catch (Exception problem)
             {
-                return null;
+                return Call.FailedAsync<Ticket?>(problem);
             }
         }
 
-        private Task<Ticket> AcquireAsync(IEnumerable<LockKey> keys, Terms terms, CancellationToken cancellationToken)
-        {
-            var all = keys?.ToArray() ?? throw Failure.Invalid("the keys are null");
-            return TicketAsync((core, call, nowNs) => core.Acquire(all, terms, call, nowNs), cancellationToken);
-        }
+        private static Terms TryTerms(AcquireOptions? options) =>
+            Arguments.TermsWithoutWait("a try", options, ConstantsGen.WaitMsTry);
 
-        private async Task<Ticket> TicketAsync(Func<ClientCore, Call, long, Request> start,
-                                               CancellationToken cancellationToken)
+        private void Open(CancellationToken cancellationToken)
         {
-            var held = await driver.CallAsync(start, cancellationToken).ConfigureAwait(false);
-            return new Ticket(driver, held!);
+            var call = new Call();
+            try
+            {
+                driver.Do((core, nowNs) => core.Open(call, nowNs));
+                using (cancellationToken.Register(() => call.Cancel(cancellationToken)))
+                    call.Task.GetAwaiter().GetResult();
+            }
+            catch
+            {
+                Dispose();
+                throw;
+            }
         }
     }
 }

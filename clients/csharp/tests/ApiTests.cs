@@ -98,12 +98,12 @@ namespace Ticketing.Tests
             client.Driver.FakeServer = (core, nowNs) =>
             {
                 if (Thread.CurrentThread.Name == thread)
-                    throw new OutOfMemoryException();
+                    throw new InvalidOperationException();
             };
             _ = client.PingAsync();
             Assert.Equal(ErrorKind.Closed, (await Assert.ThrowsAsync<TicketingException>(() => waiting)).Kind);
             var later = await Assert.ThrowsAsync<TicketingException>(() => client.PingAsync());
-            Assert.IsType<OutOfMemoryException>(later.InnerException);
+            Assert.IsType<InvalidOperationException>(later.InnerException);
             await EventuallyAsync("the loss is told", () => token.IsCancellationRequested);
         }
     }

@@ -73,6 +73,15 @@ namespace Ticketing.Tests
             Pass(0);
         }
 
+        /// <summary>Stops the client as the driver sees it: the timer is due within a second, and comes late.</summary>
+        internal void Stall(long ms)
+        {
+            var armedNs = Math.Min(Core.Deadlines.NextNs, NowNs + 1000 * Ms);
+            NowNs += ms * Ms;
+            Core.Stalled(NowNs - armedNs, NowNs);
+            Pass(0);
+        }
+
         internal IEnumerable<string> Dialled => Effects.OfType<ConnectTo>().Select(to => to.Address);
 
         /// <summary>Answers the latest lookup of a name.</summary>

@@ -81,6 +81,10 @@ namespace Ticketing.Tests
             var elsewhere = authority.Trust();
             elsewhere.ServerName = "else.example";
             Assert.Contains("another host name", await RefusedAsync(server.Url, elsewhere));
+            elsewhere.ServerName = "other_server";
+            Assert.Contains("another host name", await RefusedAsync(server.Url, elsewhere));
+            elsewhere.ServerName = "lock_server"; // Compose services often have an underscore.
+            await ExpectPairAsync(await server.ConnectAsync(new ClientOptions { Tls = elsewhere }));
             // The impostor's CA has the same name as the genuine CA, but a different private key.
             using var impostor = new Authority(Directory.CreateDirectory(Path.Combine(folder, "impostor")).FullName, "ca");
             Assert.Contains("not trusted", await RefusedAsync(server.Url, impostor.Trust()));
@@ -300,6 +304,7 @@ namespace Ticketing.Tests
                 var request = new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256);
                 var names = new SubjectAlternativeNameBuilder();
                 names.AddIpAddress(address);
+                names.AddDnsName("lock_server");
                 request.CertificateExtensions.Add(names.Build());
                 var signed = Sign(request, key);
                 // Include the CA's certificate, because a real attacker would send a complete,

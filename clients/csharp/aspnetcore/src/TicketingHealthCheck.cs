@@ -14,6 +14,10 @@ internal sealed class TicketingHealthCheck(ITicketingClient client) : IHealthChe
                 ? new HealthCheckResult(context.Registration.FailureStatus, pause)
                 : HealthCheckResult.Healthy();
         }
+        catch (TicketingException problem) when (problem is { Kind: ErrorKind.Closed, InnerException: not null })
+        {
+            return new HealthCheckResult(context.Registration.FailureStatus, $"{problem.Message} (restart the process)", problem);
+        }
         catch (TicketingException problem)
         {
             return new HealthCheckResult(context.Registration.FailureStatus, problem.Message, problem);

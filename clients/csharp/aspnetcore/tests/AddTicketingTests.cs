@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
+using System.Reflection;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Options;
@@ -68,6 +69,23 @@ public class AddTicketingTests
         var health = (await app.Get<HealthCheckService>().CheckHealthAsync()).Entries["ticketing"];
         Assert.Equal(HealthStatus.Unhealthy, health.Status);
         Assert.Contains("paused", health.Description);
+    }
+
+    // REQ-HOST-DEATH
+    [Fact]
+    public async Task AClientThatHasStoppedForGoodAsksForARestart()
+    {
+        var stopped = DispatchProxy.Create<ITicketingClient, StoppedClient>();
+        await using var app = new App([], services => services.AddSingleton(stopped));
+        var health = (await app.Get<HealthCheckService>().CheckHealthAsync()).Entries["ticketing"];
+        Assert.Equal(HealthStatus.Unhealthy, health.Status);
+        Assert.Contains("restart the process", health.Description);
+    }
+
+    public class StoppedClient : DispatchProxy
+    {
+        protected override object? Invoke(MethodInfo? method, object?[]? arguments) =>
+            throw new TicketingException(ErrorKind.Closed, "the client stopped", new InvalidOperationException());
     }
 
     [Fact]

@@ -11,7 +11,7 @@ namespace Ticketing.Core
     internal sealed partial class ClientCore
     {
         /// <summary>Starts acquiring a key or a set of keys.</summary>
-        internal Request Acquire(IReadOnlyCollection<LockKey> keys, Terms terms, Call call, long nowNs)
+        internal Request Acquire(IReadOnlyCollection<LockKey> keys, Terms terms, ICall call, long nowNs)
         {
             var request = new Request(OpAcquire, call, nowNs) { ShownKeys = Arguments.Set(keys, Settings.KeyPrefix) };
             request.Keys = request.ShownKeys.Select(key => key.WithPrefix(Settings.KeyPrefix)).ToArray();
@@ -60,7 +60,7 @@ namespace Ticketing.Core
         }
 
         /// <summary>The client is adopting a ticket that another client handed over.</summary>
-        internal Request Adopt(string reference, Terms terms, Call call, long nowNs)
+        internal Request Adopt(string reference, Terms terms, ICall call, long nowNs)
         {
             var (token, key) = References.Parse(reference);
             var request = new Request(OpExtend, call, nowNs) { Purpose = Purpose.ForAdopting, Token = token };
@@ -75,7 +75,7 @@ namespace Ticketing.Core
         }
 
         /// <summary>Asks who holds a key.</summary>
-        internal Request Inspect(LockKey key, Call call, long nowNs)
+        internal Request Inspect(LockKey key, ICall call, long nowNs)
         {
             Arguments.CheckKey(key, Settings.KeyPrefix);
             CheckOpen();
@@ -103,7 +103,7 @@ namespace Ticketing.Core
         }
 
         /// <summary>Checks that the server responds.</summary>
-        internal Request Ping(Call call, long nowNs)
+        internal Request Ping(ICall call, long nowNs)
         {
             CheckOpen();
             var request = new Request(OpPing, call, nowNs) { Id = Requests.TakeId() };

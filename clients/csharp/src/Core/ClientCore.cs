@@ -17,9 +17,9 @@ namespace Ticketing.Core
     internal sealed partial class ClientCore
     {
         private readonly Alarm closeAlarm = new Alarm();
-        private readonly List<Call> closing = new List<Call>();
+        private readonly List<ICall> closing = new List<ICall>();
         private List<Effect> effects = new List<Effect>();
-        private Call? opening;
+        private ICall? opening;
         private long openingUntilNs;
         private bool isClosing;
         private string? closedBecause;
@@ -121,7 +121,7 @@ namespace Ticketing.Core
 
         internal void Emit(Effect effect) => effects.Add(effect);
 
-        internal void Settle(Call? call, HeldTicket? ticket, Failure? failure)
+        internal void Settle(ICall? call, HeldTicket? ticket, Failure? failure)
         {
             if (call != null)
                 Emit(new Settled(call, ticket, failure));

@@ -25,6 +25,8 @@ namespace Ticketing.Core
         /// <summary>The earliest deadline.</summary>
         internal long NextNs => alarms.Count == 0 ? Never : alarms.Min!.DueNs;
 
+        internal List<Alarm> All() => new List<Alarm>(alarms);
+
         /// <summary>Sets an alarm's deadline, replacing any previous one.</summary>
         internal void Set(Alarm alarm, long dueNs)
         {

@@ -1,7 +1,6 @@
 using System;
 using System.Diagnostics;
 using System.Threading;
-using System.Threading.Tasks;
 
 namespace Ticketing.Core
 {
@@ -27,27 +26,6 @@ namespace Ticketing.Core
         internal TicketingException ToException() => new TicketingException(Kind, Text, Reason, Cause);
     }
 
-    /// <summary>A pending client call. Its result can be set only once.</summary>
-    internal sealed class Call
-    {
-        private readonly TaskCompletionSource<HeldTicket?> source =
-            new TaskCompletionSource<HeldTicket?>(TaskCreationOptions.RunContinuationsAsynchronously);
-
-        internal Task<HeldTicket?> Task => source.Task;
-
-        internal void Settle(HeldTicket? ticket, Failure? failure)
-        {
-            if (failure == null)
-                source.TrySetResult(ticket);
-            else
-                source.TrySetException(failure.ToException());
-        }
-
-        /// <summary>Cancels the call. Returns false if it has already completed.</summary>
-        internal bool Cancel(CancellationToken cancellationToken) =>
-            source.TrySetCanceled(cancellationToken);
-    }
-
     /// <summary>An action that the core asks the driver to perform. Effects are executed in order.</summary>
     internal abstract class Effect
     {
@@ -56,14 +34,14 @@ namespace Ticketing.Core
     /// <summary>Asks the driver to deliver a call's result to the caller.</summary>
     internal sealed class Settled : Effect
     {
-        internal Settled(Call call, HeldTicket? ticket, Failure? failure)
+        internal Settled(ICall call, HeldTicket? ticket, Failure? failure)
         {
             Call = call;
             Ticket = ticket;
             Failure = failure;
         }
 
-        internal Call Call { get; }
+        internal ICall Call { get; }
         internal HeldTicket? Ticket { get; }
         internal Failure? Failure { get; }
     }

@@ -66,6 +66,26 @@ namespace Ticketing.Core
             Requests.Issue(request, nowNs);
         }
 
+        /// <summary>Takes a time in which the client could not run off its timeouts, and leaves time to read what
+        /// has arrived. Leases are unaffected.</summary>
+        internal void Stalled(long stallNs, long nowNs)
+        {
+            var earliestNs = nowNs + Math.Min(stallNs, ClientWaitOverrunMs * Time.NsPerMs);
+            openingUntilNs += stallNs;
+            foreach (var alarm in Deadlines.All())
+            {
+                var laterNs = Math.Max(alarm.DueNs + stallNs, earliestNs);
+                if (alarm is Request wait && wait.IsAcquire && wait.WaitMs != WaitMsTry)
+                    Deadlines.Set(wait, Math.Max(wait.DueNs, earliestNs)); // The server times the wait itself.
+                else if (alarm is Request request)
+                    Deadlines.Set(request, request.BoundNs = laterNs);
+                else if (alarm == Link.Alarm)
+                    Link.Postpone(laterNs, nowNs);
+                else if (alarm is Scout || alarm == closeAlarm)
+                    Deadlines.Set(alarm, laterNs);
+            }
+        }
+
         private void WarnOfLongWait(Request request, long nowNs)
         {
             var isOwn = request.Keys.Any(key => Tickets.HasHeldSince(key, request.CalledNs, nowNs));
@@ -120,7 +140,7 @@ namespace Ticketing.Core
             return true;
         }
 
-        /// <summary>Fails all pending calls after the servers have rejected this client's secret.</summary>
+        /// <summary>Fails all pending calls, for example after the servers have rejected the secret.</summary>
         /// <remarks>Release and cancel requests stay queued, because any tickets or waiters left on a server
         /// must still be removed.</remarks>
         private void Refused(Failure failure, long nowNs)
@@ -143,7 +163,7 @@ namespace Ticketing.Core
 
         /// <summary>Cancels pending acquires, releases held tickets and shuts down. If a shutdown is already
         /// in progress, the call waits for it to finish.</summary>
-        internal void Close(Call call, long nowNs)
+        internal void Close(ICall call, long nowNs)
         {
             if (closedBecause != null && !isClosing)
             {
@@ -181,6 +201,31 @@ namespace Ticketing.Core
             Log(TraceLevel.Error, because);
             closedCause = cause;
             End(because, LostReason.Closed, nowNs);
+        }
+
+        /// <summary>Whether the client is open and has a server to reconnect to, unlike a fake's client.</summary>
+        internal bool CanRecover => closedBecause == null && Settings.Endpoints.Count > 0;
+
+        internal static Failure Shortage(Exception cause) => new Failure(ErrorKind.Connection,
+            "the client gave up its connection, calls and tickets, because the program ran out of memory or threads", cause);
+
+        /// <summary>Makes the client usable again after an error that may have stopped it halfway through a change.
+        /// Fails all calls, and reports all tickets as lost. Their holders may still be working, so the tickets are
+        /// not released.</summary>
+        internal void Recover(Exception cause, long nowNs)
+        {
+            var failure = Shortage(cause);
+            var wasReady = Link.IsReady;
+            Link.Reset();
+            Requests.FailInterrupted(failure);
+            if (wasReady)
+                ConnectionLost(failure.Text, nowNs);
+            Settle(opening, null, failure);
+            opening = null;
+            Refused(failure, nowNs);
+            Tickets.EndAll(LostReason.Closed, areReleasedLater: true);
+            Log(TraceLevel.Error, failure.Text);
+            Link.Rest(HasPendingReleases ? nowNs + ClientBackoffMsMin * Time.NsPerMs : Deadlines.Never);
         }
 
         /// <summary>Called when the client closes. Marks all tickets as lost and fails all pending calls.

@@ -9,7 +9,7 @@ namespace Ticketing.Core
     {
         /// <summary>Starts a caller-initiated lease extension. If an extend request is already in flight, the
         /// new request is queued behind it.</summary>
-        internal Request Extend(HeldTicket ticket, uint leaseMs, Call call, long nowNs)
+        internal Request Extend(HeldTicket ticket, uint leaseMs, ICall call, long nowNs)
         {
             var request = new Request(OpExtend, call, nowNs) { Ticket = ticket, LeaseMs = leaseMs };
             var failure = NotUsable(ticket, nowNs);

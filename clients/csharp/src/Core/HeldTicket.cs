@@ -59,7 +59,7 @@ namespace Ticketing.Core
         internal bool IsRefusalLogged { get; set; }
 
         internal Request? Release { get; set; }
-        internal List<Call> ReleaseCalls { get; } = new List<Call>();
+        internal List<ICall> ReleaseCalls { get; } = new List<ICall>();
         internal Failure? ReleaseFailure { get; set; }
 
         /// <summary>The cancellation tokens to cancel if the ticket is lost. Each entry keeps the program's

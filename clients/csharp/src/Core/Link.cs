@@ -171,6 +171,27 @@ namespace Ticketing.Core
         /// given deadline.</summary>
         internal bool IsNextRoundLate(long deadlineNs) => Alarm.IsSet && Alarm.DueNs > deadlineNs;
 
+        /// <summary>Drops the connection in any state, and starts no round.</summary>
+        internal void Reset()
+        {
+            Close();
+            state = LinkState.BackingOff;
+        }
+
+        /// <summary>Allows for a stall. A back-off is no timeout, so it stays as it is.</summary>
+        internal void Postpone(long laterNs, long nowNs)
+        {
+            if (IsReady)
+            {
+                silence.Stalled(nowNs);
+                SetSilenceDeadline();
+            }
+            else if (Exists)
+            {
+                core.Deadlines.Set(Alarm, laterNs);
+            }
+        }
+
         /// <summary>Closes the link permanently.</summary>
         internal void Close()
         {

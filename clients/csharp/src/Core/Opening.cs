@@ -5,7 +5,7 @@ namespace Ticketing.Core
     {
         /// <summary>Starts connecting. The call succeeds when a server accepts this client, and fails if the
         /// timeout expires first.</summary>
-        internal void Open(Call call, long nowNs)
+        internal void Open(ICall call, long nowNs)
         {
             opening = call;
             openingUntilNs = nowNs + Settings.ConnectForNs;

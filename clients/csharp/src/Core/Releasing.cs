@@ -8,15 +8,15 @@ namespace Ticketing.Core
     internal sealed partial class Tickets
     {
         /// <summary>Releases the ticket. Repeated calls get the same result as the first.</summary>
-        internal void Release(HeldTicket ticket, Call? call, long nowNs)
+        internal void Release(HeldTicket ticket, ICall? call, long nowNs)
         {
             var isLost = LoseIfOver(ticket, nowNs);
-            if (ticket.Release != null && !ticket.Release.IsSettled)
+            if (ticket.Release != null && !ticket.Release.IsSettled && core.Requests.Has(ticket.Release))
             {
                 WaitForRelease(ticket, call);
                 core.Link.Start(nowNs); // After an auth error, the link may be idle.
             }
-            else if (ticket.Release != null)
+            else if (ticket.Release?.IsSettled == true)
             {
                 core.Settle(call, null, ticket.ReleaseFailure);
             }
@@ -35,7 +35,7 @@ namespace Ticketing.Core
             }
         }
 
-        private static void WaitForRelease(HeldTicket ticket, Call? call)
+        private static void WaitForRelease(HeldTicket ticket, ICall? call)
         {
             if (call != null)
                 ticket.ReleaseCalls.Add(call);

@@ -27,7 +27,7 @@ namespace Ticketing.Core
     /// <summary>A request to the server. Its id and contents stay the same when it is resent.</summary>
     internal sealed class Request : Alarm
     {
-        internal Request(byte op, Call? call, long nowNs)
+        internal Request(byte op, ICall? call, long nowNs)
         {
             Op = op;
             Call = call;
@@ -35,7 +35,7 @@ namespace Ticketing.Core
         }
 
         internal byte Op { get; set; }
-        internal Call? Call { get; set; }
+        internal ICall? Call { get; set; }
         internal long CalledNs { get; }
         internal ulong Id { get; set; }
         internal byte[] Frame { get; set; } = Array.Empty<byte>();
@@ -89,6 +89,9 @@ namespace Ticketing.Core
         private readonly ClientCore core;
         private readonly Dictionary<ulong, Request> unanswered = new Dictionary<ulong, Request>();
         private ulong lastId;
+
+        /// <summary>The request that was answered last, in case memory runs out before its caller is told.</summary>
+        private Request? lastAnswered;
 
         internal Requests(ClientCore core) => this.core = core;
 
@@ -161,7 +164,7 @@ namespace Ticketing.Core
         /// <exception cref="MalformedException">No request matches the reply.</exception>
         internal Request Answered(ulong id, Func<Request, bool> canHave)
         {
-            var request = Match(id, canHave);
+            var request = lastAnswered = Match(id, canHave);
             Forget(id);
             core.Link.HasAnswered = true;
             core.Deadlines.Clear(request);
@@ -183,6 +186,18 @@ namespace Ticketing.Core
         }
 
         internal void Fail(Request request, Failure failure) => Settle(request, null, failure);
+
+        internal bool Has(Request request) => unanswered.ContainsKey(request.Id);
+
+        /// <summary>Fails the calls that an error may have cut off from their outcomes.</summary>
+        internal void FailInterrupted(Failure failure)
+        {
+            foreach (var request in unanswered.Values.Where(request => request.IsSettled))
+                core.Settle(request.Call, null, failure);
+            core.Settle(lastAnswered?.Call, null, failure);
+            if (lastAnswered?.Op == OpRelease)
+                core.Tickets.SettleReleaseCalls(lastAnswered.Ticket!, failure);
+        }
 
         /// <summary>Returns whether a release or cancel request is still queued after an authentication
         /// error.</summary>

@@ -97,9 +97,18 @@ namespace Ticketing.Core
         }
 
         /// <summary>Allows for a timer so late that the client was stopped, with bytes perhaps unread.</summary>
-        private bool Excuses(long nowNs)
+        private bool Excuses(long nowNs) => isLeader && nowNs - dueNs > earlyNs && ExcuseOnce(nowNs);
+
+        /// <summary>Leaves time to read before any server is declared dead after a stall.</summary>
+        internal void Stalled(long nowNs)
         {
-            if (!isLeader || nowNs - dueNs <= earlyNs || excusedSilenceNs == ReceivedNs)
+            if (DeadNs <= nowNs)
+                ExcuseOnce(nowNs);
+        }
+
+        private bool ExcuseOnce(long nowNs)
+        {
+            if (excusedSilenceNs == ReceivedNs)
                 return false;
             excusedSilenceNs = ReceivedNs;
             excusedUntilNs = nowNs + earlyNs;

@@ -21,6 +21,11 @@ namespace Ticketing.Driver
         /// a lease can expire while the machine is suspended and its timers are paused.</summary>
         private const long LongestSleepNs = Time.NsPerS;
 
+        /// <summary>If the timer is later than this, the client could not run, as in a long GC pause.</summary>
+        private const long StallNs = 100 * Time.NsPerMs;
+
+        private const int ShortagePauseMs = 100;
+
         private readonly object gate = new object();
         private readonly ClientCore core;
         private readonly Hook<TicketingEvent>? events;
@@ -64,7 +69,7 @@ namespace Ticketing.Driver
             {
                 try
                 {
-                    var nowNs = Clock.NowNs();
+                    var nowNs = ReadClock();
                     enter(core, nowNs);
                     FakeServer?.Invoke(core, nowNs);
                     CarryOut();
@@ -75,7 +80,9 @@ namespace Ticketing.Driver
                 catch (Exception problem) when (!(problem is TicketingException))
                 {
                     Abort(problem); // The core's state can't be trusted.
-                    throw new TicketingException(ErrorKind.Closed, "the client stopped after an internal error", problem);
+                    throw hasEnded
+                        ? new TicketingException(ErrorKind.Closed, "the client stopped after an internal error", problem)
+                        : ClientCore.Shortage(problem).ToException();
                 }
             }
         }
@@ -89,22 +96,30 @@ namespace Ticketing.Driver
 
         /// <summary>Starts a call and waits for its outcome. A cancelled call leaves no waiter or ticket
         /// behind.</summary>
-        internal async Task<HeldTicket?> CallAsync(Func<ClientCore, Call, long, Request> start,
-                                                   CancellationToken cancellationToken)
+        internal Task<T> CallAsync<T>(Call<T> call, Func<ClientCore, ICall, long, Request> start,
+                                      CancellationToken cancellationToken)
         {
-            cancellationToken.ThrowIfCancellationRequested();
-            var call = new Call();
             Request? request = null;
-            Do((core, nowNs) => request = start(core, call, nowNs));
-            using (cancellationToken.Register(() => Abandon(call, request!, cancellationToken)))
-                return await call.Task.ConfigureAwait(false);
+            try
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                if (cancellationToken.CanBeCanceled)
+                {
+                    call.Registration = cancellationToken.Register(() => Do((core, nowNs) =>
+                    {
+                        if (call.Cancel(cancellationToken) && request != null)
+                            core.Abandon(request, nowNs);
+                    }));
+                }
+                Do((core, nowNs) => request = call.Task.IsCanceled ? null : start(core, call, nowNs));
+                return call.CallersTask;
+            }
+            catch (Exception problem)
+            {
+                call.Registration.Dispose();
+                return Call.FailedAsync<T>(problem);
+            }
         }
-
-        private void Abandon(Call call, Request request, CancellationToken cancellationToken) => Do((core, nowNs) =>
-        {
-            if (call.Cancel(cancellationToken))
-                core.Abandon(request, nowNs);
-        });
 
         /// <summary>Starts to close the client. When this method returns, its tickets' cancellation tokens
         /// are cancelled.</summary>
@@ -121,8 +136,8 @@ namespace Ticketing.Driver
 
         // The client's threads.
 
-        /// <summary>Starts a thread that the client depends on. If the thread dies, so does the
-        /// client.</summary>
+        /// <summary>Starts a thread that the client depends on. If the thread dies, the client
+        /// aborts.</summary>
         internal void StartThread(string job, Action run) => Threads.Start(job, () =>
         {
             try
@@ -135,7 +150,8 @@ namespace Ticketing.Driver
             }
         });
 
-        /// <summary>Fails all calls and reports all tickets as lost.</summary>
+        /// <summary>Fails all calls and reports all tickets as lost. The client stays usable only if the cause
+        /// is a shortage of memory or threads.</summary>
         private void Abort(Exception cause)
         {
             while (true)
@@ -144,16 +160,40 @@ namespace Ticketing.Driver
                 {
                     lock (gate)
                     {
-                        if (!hasEnded)
+                        if (core.CanRecover && IsShortage(cause))
+                            core.Recover(cause, Clock.NowNs());
+                        else if (!hasEnded)
                             core.Abort(cause, Clock.NowNs());
                         CarryOut();
+                        ArmIfPossible();
                     }
                     return;
                 }
-                catch (OutOfMemoryException)
+                catch (Exception problem) when (IsShortage(problem))
                 {
-                    Thread.Sleep(100); // The shortage may pass, and callers would otherwise wait for ever.
+                    Thread.Sleep(ShortagePauseMs); // The shortage may pass, and callers would otherwise wait for ever.
                 }
+                catch (Exception problem) when (IsShortage(cause))
+                {
+                    cause = problem;
+                }
+            }
+        }
+
+        /// <summary>A failed type initialiser doesn't count, whatever its cause, because the type stays
+        /// unusable.</summary>
+        private static bool IsShortage(Exception? problem) => problem is OutOfMemoryException ||
+            (problem != null && !(problem is TypeInitializationException) && IsShortage(problem.InnerException));
+
+        private void ArmIfPossible()
+        {
+            try
+            {
+                Arm(Clock.NowNs());
+            }
+            catch (Exception problem) when (IsShortage(problem))
+            {
+                // Only queued releases are waiting, and the next call starts the timer for them.
             }
         }
 
@@ -163,11 +203,22 @@ namespace Ticketing.Driver
         private void CarryOut()
         {
             Exception? first = null;
-            foreach (var effect in core.TakeEffects())
+            var effects = core.TakeEffects();
+            for (var at = 0; at < effects.Count; at++)
             {
+                var effect = effects[at];
                 try
                 {
                     CarryOut(effect);
+                }
+                catch (OutOfMemoryException) when (effect is Settled || effect is TicketLost)
+                {
+                    Thread.Sleep(ShortagePauseMs); // Nothing else would ever tell the program.
+                    at--;
+                }
+                catch (Exception problem) when ((effect is LogLine || effect is Notify) && IsShortage(problem))
+                {
+                    // A log line or an event is no reason to give up the client's tickets.
                 }
                 catch (Exception problem)
                 {
@@ -231,8 +282,23 @@ namespace Ticketing.Driver
                 return;
             if (armedNs == Deadlines.Never)
                 StartThread("timer", WatchTime);
-            armedNs = Math.Min(nextNs, nowNs + LongestSleepNs);
+            armedNs = WakeNs(nowNs);
             Monitor.Pulse(gate);
+        }
+
+        private long WakeNs(long nowNs) => Math.Max(nowNs, Math.Min(core.Deadlines.NextNs, nowNs + LongestSleepNs));
+
+        /// <summary>Returns the time, after reporting any stall to the core.</summary>
+        private long ReadClock()
+        {
+            var nowNs = Clock.NowNs();
+            if (nowNs - armedNs > StallNs)
+            {
+                core.Stalled(nowNs - armedNs, nowNs);
+                armedNs = nowNs;
+                Monitor.Pulse(gate);
+            }
+            return nowNs;
         }
 
         /// <summary>Handles deadlines as they come, and returns when there is none left.</summary>
@@ -240,13 +306,31 @@ namespace Ticketing.Driver
         {
             lock (gate)
             {
-                while (!hasEnded && core.Deadlines.NextNs != Deadlines.Never)
+                try
                 {
-                    armedNs = Math.Min(core.Deadlines.NextNs, Clock.NowNs() + LongestSleepNs);
-                    Monitor.Wait(gate, Clock.MsUntil(armedNs));
-                    Do((core, nowNs) => core.OnTime(nowNs));
+                    while (!hasEnded && core.Deadlines.NextNs != Deadlines.Never)
+                    {
+                        armedNs = WakeNs(ReadClock());
+                        Monitor.Wait(gate, Clock.MsUntil(armedNs));
+                        HandleTime();
+                    }
                 }
-                armedNs = Deadlines.Never;
+                finally
+                {
+                    armedNs = Deadlines.Never;
+                }
+            }
+        }
+
+        private void HandleTime()
+        {
+            try
+            {
+                Do((core, nowNs) => core.OnTime(nowNs));
+            }
+            catch (TicketingException problem) when (IsShortage(problem))
+            {
+                // The client has already recovered.
             }
         }
 

@@ -1,0 +1,85 @@
+using System;
+using Ticketing.Core;
+using Xunit;
+
+namespace Ticketing.Tests
+{
+    /// <summary>Tests the core after its program has stood still, or has run out of memory.</summary>
+    public class StallTests
+    {
+        // REQ-HOST-STALL
+        [Fact]
+        public void AGreetingIsReadAfterAStall()
+        {
+            var rig = new Rig("192.0.2.1");
+            rig.Stall(3500);
+            rig.Connect();
+            Assert.True(rig.Opened.Task.IsCompletedSuccessfully);
+        }
+
+        // REQ-HOST-STALL
+        [Fact]
+        public void ASilentServerStillGetsOnlyTheRestOfItsTime()
+        {
+            var rig = new Rig("192.0.2.1");
+            rig.Stall(60_000);
+            rig.Pass(1999);
+            Assert.False(rig.Opened.Task.IsCompleted);
+            rig.Pass(1);
+            Assert.Equal(ErrorKind.Connection, Rig.Error(rig.Opened).Kind);
+        }
+
+        // REQ-HOST-STALL
+        [Theory]
+        [InlineData(0)]
+        [InlineData(2000)]
+        public void AGrantIsReadAfterAStall(int waitMs)
+        {
+            var rig = new Rig("192.0.2.1");
+            rig.Connect(keepaliveS: 5);
+            var (call, request) = rig.Acquire("k", waitMs: (uint)waitMs);
+            rig.Sent();
+            rig.Stall(20_000);
+            rig.Reply("granted", ("request_id", request.Id), ("token", 7), ("waited_ms", 0));
+            Assert.NotNull(Rig.Result(call));
+        }
+
+        // REQ-HOST-STALL REQ-HOST-EXPIRED
+        [Fact]
+        public void ALeaseCountsTheStall()
+        {
+            var rig = new Rig();
+            var ticket = rig.Held("k", 7, leaseMs: 2000);
+            rig.Stall(2000);
+            Assert.Equal(LostReason.Expired, ticket.LostReason);
+        }
+
+        // REQ-HOST-DEATH REQ-BYTES-NOREUSE
+        [Fact]
+        public void ARecoveryKeepsThePendingReleaseAndCancelsTheWait()
+        {
+            var rig = new Rig();
+            rig.Core.Tickets.Release(rig.Held("k", 7), null, rig.NowNs);
+            var (call, _) = rig.Acquire("other");
+            rig.Sent();
+            rig.Core.Recover(new OutOfMemoryException(), rig.NowNs);
+            rig.Pass(50);
+            rig.Connect();
+            Assert.Equal(ErrorKind.Connection, Rig.Error(call).Kind);
+            Assert.Equal("release 2, cancel 4", rig.SentText());
+        }
+
+        // REQ-HOST-DEATH: memory runs out after the reply's request has left the table.
+        [Fact]
+        public void ARecoveryFailsTheCallWhoseReplyWasBeingRead()
+        {
+            var rig = new Rig();
+            var (call, request) = rig.Acquire("k");
+            rig.Sent();
+            rig.Core.Requests.Answered(request.Id, _ => true);
+            rig.Core.Recover(new OutOfMemoryException(), rig.NowNs);
+            rig.Run();
+            Assert.Equal(ErrorKind.Connection, Rig.Error(call).Kind);
+        }
+    }
+}
