@@ -18,7 +18,7 @@ import {
   type TicketLike,
   type TryOptions,
 } from "../src/index.js";
-import { block, LONG_MS, QUIET, Server, UNIT_MS } from "./server.js";
+import { LONG_MS, QUIET, Server, UNIT_MS } from "./server.js";
 
 const HOLD_MS = 20_000;
 const LEASE = { leaseMs: 120_000 };
@@ -156,7 +156,8 @@ test("the time for an answer counts from the tick", async (t) => {
 test("a grant that arrives after a pause is given back", async (t) => {
   const { client, isHeldAfter } = rig(t);
   t.mock.method(client, "tryAcquire", (key: string) => {
-    block(260);
+    const laterMs = performance.now() + 260;
+    t.mock.method(performance, "now", () => laterMs);
     return client.acquire(key);
   });
   const jobs = new JobCoordinator(client, { holdMs: 1000 });

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { connect, monotonicMs } from "../src/index.js";
-import { LONG_MS, Server } from "./server.js";
+import { connect, monotonicMs } from "../../src/index.js";
+import { LONG_MS, Server } from "../server.js";
 
 const server = await Server.start();
 after(() => server[Symbol.asyncDispose]());
