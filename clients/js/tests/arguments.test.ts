@@ -84,7 +84,8 @@ test("REQ-ARGS-DURATION: to the nearest nanosecond, then up to a millisecond", (
   }
   assert.throws(() => args.leaseMs(0.0000004), /at least 1 ms/);
   assert.equal(args.waitMs("forever"), 0xffffffff);
-  for (const huge of [Number.POSITIVE_INFINITY, Number.MAX_SAFE_INTEGER, Number.MAX_VALUE]) {
+  assert.equal(args.waitMs(Number.POSITIVE_INFINITY), 0xffffffff);
+  for (const huge of [Number.MAX_SAFE_INTEGER, Number.MAX_VALUE]) {
     assert.throws(() => args.waitMs(huge), /pass "forever" for no limit/);
   }
 });

@@ -24,7 +24,7 @@ import type { WireKey } from "../wire/frames.js";
  */
 export const FOREVER = "forever";
 
-/** A wait timeout in milliseconds, or `"forever"` for no limit. */
+/** A wait timeout in milliseconds, or `"forever"` or `Infinity` for no limit. */
 export type WaitTimeout = number | typeof FOREVER;
 
 export type { WireKey };
@@ -171,7 +171,7 @@ export function leaseMs(value: number): number {
  * InvalidArgumentError if the timeout is invalid.
  */
 export function waitMs(value: WaitTimeout): number {
-  if (value === FOREVER) return WAIT_MS_FOREVER;
+  if (value === FOREVER || value === Number.POSITIVE_INFINITY) return WAIT_MS_FOREVER;
   return durationMs("waitTimeoutMs", value, '; pass "forever" for no limit');
 }
 
