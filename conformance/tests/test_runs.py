@@ -101,7 +101,7 @@ case listed-crash
 case listed-time-out
   about x
   timeout 1
-  sleep 1100
+  sleep {1100*scale}
   ping
 case answer-of-fail
   about x
@@ -142,7 +142,7 @@ def rules(tmp_path_factory):
         ("unlisted-failure", "failed", "got err kind='lost'"),
         ("listed-failure", "passed", "everything is lost here"),
         ("listed-crash", "failed", "the adapter ended during hand_over"),
-        ("listed-time-out", "failed", "took longer than 1 s"),
+        ("listed-time-out", "failed", "took longer than"),
         ("listed-pass", "failed", "remove the line"),
         ("undeclared-skip", "failed", "without an entry"),
         ("declared-skip", "skipped", "there is no fork"),

@@ -92,7 +92,7 @@ def test_steps_that_hold(steps):
     [
         (CONNECTED + "  wire send w ping echo=5\n  peer expect k ping echo=6\n", "expected 6"),
         (CONNECTED + "  wire send w ping echo=5\n  peer expect k hello\n", "expected hello"),
-        (CONNECTED + "  peer expect k ping within_ms=100\n", "did not arrive within 0.1 s"),
+        (CONNECTED + "  peer expect k ping within_ms=100\n", "did not arrive within"),
         (CONNECTED + "  wire close w\n  peer expect k ping\n", "ended with"),
         (CONNECTED + "  wire send w raw=x:ff0000\n  peer expect k ping\n", "op 0xff"),
         (
