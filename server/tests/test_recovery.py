@@ -136,7 +136,7 @@ class TestTokens:
 
 
 def files(cluster: ThreadCluster, slot: int) -> set[str]:
-    return {file.name for file in Path(cluster.path(slot)).iterdir()}
+    return {file.name for file in Path(cluster.path(slot)).iterdir() if file.suffix != ".tmp"}
 
 
 def assert_stays_stopped(cluster: ThreadCluster, slot: int, file: str) -> None:

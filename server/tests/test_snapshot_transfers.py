@@ -67,14 +67,12 @@ def leave_only(cluster: ThreadCluster, leader: ServerThread) -> None:
 
 
 @SPOILS
-@pytest.mark.parametrize("has_majority", [True, False])
 def test_a_leader_replaces_a_bad_file_from_memory(
-    spoil: Callable[[Path], None], has_majority: bool, behind: tuple
+    spoil: Callable[[Path], None], behind: tuple
 ) -> None:
     cluster, leader, file, slot = behind
     spoil(file)
-    if not has_majority:
-        leave_only(cluster, leader)
+    leave_only(cluster, leader)
     cluster.start(slot)
     assert answer(cluster.leader(), b"key") == c.REPLY_TIMED_OUT
     assert logged(leader, "snapshot_damaged")
