@@ -19,7 +19,6 @@ from tools.environments import ROOT
 REFUSED = {
     "protocol version 3": "listen-v3",
     "/status and the console": "http-host http-token-file",
-    "a data directory": "data-dir failover-grace",
     "clusters": "cluster slot peer-listen advertise cluster-secret-file cluster-secret"
     " peer-tls-cert peer-tls-key peer-tls-ca",
     "administration": "admin-listen admin-secret-file admin-secret admin-tls-cert admin-tls-key"
@@ -35,11 +34,8 @@ REWORDED = {
         " leader sooner",
         "",
     ),
-    "restart-grace": (
-        "; with --data-dir, which keeps tickets, only a server or a whole cluster that starts"
-        " without data waits",
-        "",
-    ),
+    "restart-grace": (" or a whole cluster", ""),
+    "failover-grace": (" or a change of leader", ""),
 }
 """The parts of descriptions that mention something refused, and their replacements."""
 
@@ -65,6 +61,7 @@ pub enum Kind {
     ClientAddresses,
     HttpAddresses,
     File,
+    Directory,
     Count(u64, u64),
     Size,
     /// The bounds are in milliseconds.
@@ -104,6 +101,8 @@ def kind_of(setting: Setting) -> str:
             return "Size"
         case {"choices": choices}:
             return f"Choice(&{literal(choices)})"
+    if setting.takes == "the path of a directory":
+        return "Directory"
     if setting.parse not in _KINDS:
         raise SystemExit(f"ticketingd can't parse {setting.flag}: add a Kind, or add it to REFUSED")
     return _KINDS[setting.parse]

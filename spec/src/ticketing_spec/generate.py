@@ -54,7 +54,8 @@ def _format_outputs(directory: Path, spec: Spec) -> dict[str, str]:
     return {
         "spec/FORMATS.md": formats_page.render(formats, template, header(formats)),
         "spec/vectors/formats.json": formats_vectors.to_json(formats, spec, header(formats)),
-        f"{_SERVER}/protocol/formats_gen.py": formats_module.emit(formats, header(formats)),
+        f"{_SERVER}/protocol/formats_gen.py": formats_module.python(formats, header(formats)),
+        "server/engine/node/src/formats_gen.rs": formats_module.rust(formats, header(formats)),
     }
 
 

@@ -165,17 +165,10 @@ impl PyTable {
         Ok((self.take_replies(py)?, self.table.wake_at(), has_refusals_or_events))
     }
 
-    /// Return all pending replies, so that the caller can include them in its checksum. Each
-    /// connection's replies are prefixed with the connection number (8 bytes) and their total
-    /// length (4 bytes).
+    /// Return all pending replies, so that the caller can include them in its checksum.
     fn effects<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
-        let table = self.read()?;
         let mut effects = Vec::new();
-        for link in table.dirty.iter().map(|&link| &table.links[link]).filter(|link| !link.out.is_empty()) {
-            effects.extend_from_slice(&link.number.to_be_bytes());
-            effects.extend_from_slice(&(link.out.len() as u32).to_be_bytes());
-            effects.extend_from_slice(&link.out);
-        }
+        self.read()?.effects(|part| effects.extend_from_slice(part));
         Ok(PyBytes::new(py, &effects))
     }
 

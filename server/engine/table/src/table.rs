@@ -189,6 +189,16 @@ impl Table {
         }
     }
 
+    /// Pass the pending replies to `put`, in the form that a replica's checksum covers. Each connection's
+    /// replies follow its number (8 bytes) and their total length (4 bytes).
+    pub fn effects(&self, mut put: impl FnMut(&[u8])) {
+        for link in self.dirty.iter().map(|&link| &self.links[link]).filter(|link| !link.out.is_empty()) {
+            put(&link.number.to_be_bytes());
+            put(&(link.out.len() as u32).to_be_bytes());
+            put(&link.out);
+        }
+    }
+
     /// Discard all pending replies, and remove connections that are no longer referenced.
     pub fn forget_replies(&mut self) {
         let mut dirty = std::mem::take(&mut self.dirty);

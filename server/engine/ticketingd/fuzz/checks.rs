@@ -5,10 +5,10 @@ use std::time::Duration;
 use ring::hmac;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
+use ticketing_node::dispatcher::Secret;
+use ticketing_node::dispatcher::{Dispatcher, State};
+use ticketing_node::log::{Level, Log};
 use ticketing_table::constants_gen::*;
-use ticketingd::dispatcher::{Dispatcher, State};
-use ticketingd::log::{Level, Log};
-use ticketingd::settings::secrets::Secret;
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::tls::certificate::Certificate;
 use ticketingd::settings::tls::clients::Clients;
@@ -28,7 +28,13 @@ pub fn handshake(input: &[u8]) -> bool {
     let Some((&control, data)) = input.split_first() else { return false };
     let limits = Settings::load(&Given::default()).unwrap().limits;
     let secrets = vec![Secret::new("fuzzer", SECRET).unwrap()];
-    let mut dispatcher = Dispatcher::new(limits, secrets, Log::new(drop, control & 1 == 1, Level::Debug), 1, 0);
+    let mut dispatcher = Dispatcher::new(
+        limits,
+        secrets,
+        Log::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug),
+        1,
+        0,
+    );
     let slot = dispatcher.open((), "peer".into(), "tcp", Default::default(), 0);
     let mut data = data.to_vec();
     let hello_end = data.get(2).map_or(0, |&length| HEADER_BYTES + usize::from(length));
@@ -45,7 +51,7 @@ pub fn handshake(input: &[u8]) -> bool {
     }
     dispatcher.end_turn(60_000_000_000);
     assert!(matches!(dispatcher.connections[slot].state, State::Lingering { .. } | State::Closed));
-    assert!(dispatcher.handshakes.is_empty() && dispatcher.table.connections.is_empty());
+    assert!(dispatcher.handshakes.is_empty() && dispatcher.table().connections.is_empty());
 
     let (mut output, mut ops) = (&dispatcher.connections[slot].output().1[GREETING_BYTES..], Vec::new());
     while let Some((&[op, high, low], rest)) = output.split_first_chunk() {

@@ -2,31 +2,37 @@
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use lexopt::{Arg, ValueExt};
 use signal_hook::consts::{SIGINT, SIGTERM};
+use ticketing_node::dispatcher::Limits;
+use ticketing_node::log::{Level, Log, Value};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
-use crate::driver::{memory, system, threads, Server};
-use crate::log::{Level, Log, Value};
+use crate::banner::{announce, joined};
+use crate::driver::core::Core;
+use crate::driver::{memory, open_node, system, threads, Server};
 use crate::settings::sources::Given;
 use crate::settings::table::SETTINGS;
-use crate::settings::values::{show_duration, Address};
-use crate::settings::{self, Limits, Settings};
+use crate::settings::values::Address;
+use crate::settings::{self, Settings};
 use crate::{certificates, VERSION};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
+pub const EXIT_DATA_DIR: u8 = 4;
+pub const EXIT_DISK: u8 = 5;
 const USAGE: &str = "\
 usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
-Runs a lock server that keeps its tickets in memory. Without options, it accepts clients on this
-machine only. For a data directory, a cluster or the console, use ticketing-server.
+Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
+in memory. With --data-dir, they survive a restart. For a cluster or the console, use ticketing-server.
 
   --check           test whether the server would start, then exit
   --print-settings  print every setting, its value and where the value comes from, then exit
@@ -36,7 +42,8 @@ machine only. For a data directory, a cluster or the console, use ticketing-serv
 
 Each setting is also an environment variable: --max-lease is TICKETING_MAX_LEASE. If a setting
 accepts several values, separate them with commas or repeat the flag.
-Exit codes: 0 graceful shutdown, 1 bug, 2 wrong settings, 3 can't listen.
+Exit codes: 0 graceful shutdown, 1 bug, 2 wrong settings, 3 can't listen, 4 unusable data directory,
+5 disk error.
 ";
 
 /// The reason why the command fails, as a sentence for the operator.
@@ -45,6 +52,10 @@ pub enum Failure {
     Other(String),
     Settings(String),
     Bind(String),
+    DataDir(String),
+    Disk(String),
+    /// The log already has the reason for this exit code.
+    Logged(u8),
 }
 
 impl From<String> for Failure {
@@ -84,6 +95,9 @@ pub fn main() -> ExitCode {
         Err(Failure::Other(text)) => (1, text),
         Err(Failure::Settings(text)) => (2, text),
         Err(Failure::Bind(text)) => (3, text),
+        Err(Failure::DataDir(text)) => (EXIT_DATA_DIR, text),
+        Err(Failure::Disk(text)) => (EXIT_DISK, text),
+        Err(Failure::Logged(code)) => return ExitCode::from(code),
     };
     _ = writeln!(io::stderr(), "ticketingd: {text}");
     ExitCode::from(code)
@@ -122,7 +136,7 @@ fn run() -> Result<(), Failure> {
     }
     memory::use_one_heap();
     let (write, flush) = threads::start_log();
-    let mut log = Log::new(write, settings.logs_json, settings.log_level);
+    let mut log = Log::new(write, SystemTime::now, settings.logs_json, settings.log_level);
     for warning in settings.warnings(&given).into_iter().chain(system::raise_file_limit(&settings.limits)) {
         log.always(Level::Warning, "settings", &warning, Vec::new());
     }
@@ -137,18 +151,24 @@ fn run() -> Result<(), Failure> {
         ];
         log.always(Level::Info, "memory_limits", "", fields.map(|(name, value)| (name, Value::plain(value))).into());
     }
-    let result = Server::start(&settings, log).and_then(|mut server| {
-        log_tls_warnings(&mut server, &settings);
-        match action {
-            Action::Check => print("ticketingd would start"),
-            _ => serve(&mut server, &settings),
-        }
-    });
+    let result = match (&settings.data_dir, action) {
+        (_, Action::Check) => check(&settings, log),
+        (Some(path), _) => Server::on_disk(&settings, path, log).and_then(|server| serve(server, &settings)),
+        (None, _) => Server::in_memory(&settings, log).and_then(|server| serve(server, &settings)),
+    };
     flush();
     result
 }
 
-fn log_tls_warnings(server: &mut Server, settings: &Settings) {
+fn check(settings: &Settings, log: Log) -> Result<(), Failure> {
+    if let Some(path) = &settings.data_dir {
+        open_node::check(settings, path)?;
+    }
+    log_tls_warnings(&mut Server::in_memory(settings, log)?, settings);
+    print("ticketingd would start")
+}
+
+fn log_tls_warnings(server: &mut Server<impl Core>, settings: &Settings) {
     for warning in settings.tls_warnings.try_iter() {
         server.log().always(Level::Warning, "settings", &warning, Vec::new());
     }
@@ -160,10 +180,6 @@ fn help() -> String {
         format!("  --{} VALUE\n      {}\n      Value: {}{default}", it.name, it.about, it.kind.takes())
     });
     format!("{USAGE}\n{}", entries.collect::<Vec<_>>().join("\n"))
-}
-
-fn joined(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }
 
 fn settings_text(given: &Given, settings: &Settings) -> String {
@@ -200,7 +216,17 @@ fn health(given: &Given) -> Result<(), Failure> {
     }
 }
 
-fn serve(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
+fn serve(mut server: Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
+    log_tls_warnings(&mut server, settings);
+    let result = serve_until_drained(&mut server, settings);
+    server.close();
+    if let Some(path) = &settings.ready_file {
+        _ = std::fs::remove_file(path);
+    }
+    result.inspect(|()| server.log().always(Level::Info, "stopped", "", Vec::new()))
+}
+
+fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
     let [stop, reload] = [false; 2].map(|value| Arc::new(AtomicBool::new(value)));
     for signal in [SIGTERM, SIGINT] {
         // A second signal ends the process at once.
@@ -209,6 +235,10 @@ fn serve(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
     }
     #[cfg(unix)]
     signal_hook::flag::register(signal_hook::consts::SIGHUP, reload.clone())?;
+    let begun = Instant::now();
+    while server.core.node().is_some_and(|node| !node.has_replayed()) && begun.elapsed() < REPLAY_TIMEOUT {
+        server.turn()?;
+    }
     announce(server, settings)?;
     system::notify("READY=1");
     while !stop.load(SeqCst) {
@@ -225,75 +255,5 @@ fn serve(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
     while server.has_connections() && begun.elapsed() < Duration::from_millis(DRAIN_TIMEOUT_MS.into()) {
         server.turn()?;
     }
-    if let Some(path) = &settings.ready_file {
-        _ = std::fs::remove_file(path);
-    }
-    server.log().always(Level::Info, "stopped", "", Vec::new());
     Ok(())
-}
-
-/// Write the ready file and the banner.
-fn announce(server: &mut Server, settings: &Settings) -> Result<(), Failure> {
-    let [listen, http_listen] = server.addresses();
-    let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
-        Address::Unix(path) => format!("ticketing+unix://{path}"),
-        address => format!("ticketing{}://{}", if settings.tls.is_some() { "s" } else { "" }, address.reachable()),
-    };
-    if let Some(path) = &settings.ready_file {
-        let lines = (listen.iter().map(|address| format!("listen={address}\n")))
-            .chain(http_listen.iter().map(|address| format!("http-listen={address}\n")));
-        write_whole(path, &format!("url={url}\n{}mode=memory\npid={}\n", joined(lines, ""), std::process::id()))
-            .map_err(|error| {
-                format!("--ready-file must be a file that the server can write (got {path:?}: {error})")
-            })?;
-    }
-    let names = settings.access.secrets.iter().map(|secret| &secret.name);
-    let checks_clients = settings.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
-    let grace_ms = settings.limits.restart_grace_ms;
-    if settings.logs_json {
-        let fields = vec![
-            ("version", Value::text(VERSION)),
-            ("mode", Value::text("memory")),
-            ("engine", Value::text("ticketingd")),
-            ("url", Value::text(&url)),
-            ("listen", Value::list(&listen)),
-            ("restart_grace_s", Value::seconds(grace_ms * 1_000_000)),
-            ("secrets", Value::list(names)),
-            ("tls", Value::plain(settings.tls.is_some())),
-            ("client_certificates", Value::plain(checks_clients)),
-        ];
-        server.log().always(Level::Info, "started", "", fields);
-        return Ok(());
-    }
-    let clients = listen.iter().map(|address| match settings.tls.is_some() && !address.is_unix() {
-        true if checks_clients => format!("{address} (TLS with client certificates)"),
-        true => format!("{address} (TLS)"),
-        false => format!("{address} (no TLS)"),
-    });
-    let grants = match grace_ms {
-        0 => "grants tickets at once".into(),
-        _ => format!("grants nothing for the first {}", show_duration(grace_ms)),
-    };
-    let secret = match settings.access.secrets.len() {
-        0 => "none: every program on this machine can take and release locks".into(),
-        _ => format!("set ({})", joined(names, ", ")),
-    };
-    let rows = [
-        ("clients", joined(clients, ", ")),
-        ("url", url),
-        ("mode", format!("memory: a restart forgets tickets and queues; {grants}")),
-        ("secret", secret),
-        ("metrics", http_listen.first().map_or("off".into(), |it| format!("http://{}/metrics", it.reachable()))),
-    ];
-    let rows = rows.map(|(name, value)| format!("  {name:<10} {value}\n"));
-    server.log().raw(format!("ticketingd {VERSION} is ready\n{}", rows.concat()));
-    Ok(())
-}
-
-/// Write a file in one step, so that no script reads half of it.
-fn write_whole(path: &Path, text: &str) -> io::Result<()> {
-    let mut part = path.as_os_str().to_owned();
-    part.push(".part");
-    let result = std::fs::write(&part, text).and_then(|()| std::fs::rename(&part, path));
-    result.inspect_err(|_| _ = std::fs::remove_file(&part))
 }

@@ -1,16 +1,18 @@
 //! Renders `/metrics` in Prometheus's text format, with the names and descriptions from the spec.
 
 mod definitions_gen;
+pub mod node;
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
+use ticketing_node::dispatcher::{close_reason, Dispatcher, Mode};
 use ticketing_table::constants_gen::{error, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG};
 use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
 use ticketing_table::table::Table;
 
 use self::definitions_gen::{self as m, Definition};
-use crate::dispatcher::{close_reason, Dispatcher};
+use crate::driver::core::Core;
 use crate::VERSION;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -58,15 +60,19 @@ impl Page {
     }
 
     fn histogram(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
+        self.buckets(labels, &BOUNDS_NS, &histogram.counts, histogram.sum_ns);
+    }
+
+    fn buckets(&mut self, labels: &[(&str, &str)], bounds_ns: &[u64], counts: &[u64], sum_ns: u128) {
         // A bound is a label, so it must be spelled as the reference spells it: 1.0, not 1.
-        let bounds = BOUNDS_NS.iter().map(|&ns| format!("{:?}", seconds(ns))).chain(["+Inf".into()]);
+        let bounds = bounds_ns.iter().map(|&ns| format!("{:?}", seconds(ns))).chain(["+Inf".into()]);
         let mut total = 0;
-        for (bound, count) in bounds.zip(histogram.counts) {
+        for (bound, count) in bounds.zip(counts) {
             total += count;
             self.sample("_bucket", &[&[("le", bound.as_str())], labels].concat(), total);
         }
         self.sample("_count", labels, total);
-        self.sample("_sum", labels, histogram.sum_ns as f64 / 1e9);
+        self.sample("_sum", labels, sum_ns as f64 / 1e9);
     }
 }
 
@@ -76,17 +82,15 @@ fn seconds(ns: u64) -> f64 {
 
 /// Return the page without its last line ending. `usage` has the name, description and value
 /// of each metric that the operating system supplies.
-pub fn render<S>(
-    dispatcher: &Dispatcher<S>,
-    process: &Process,
-    usage: &[(&'static str, &str, f64)],
-    now: u64,
-) -> String {
-    let mut page = Page::default();
-    server(&mut page, dispatcher, process, now);
-    requests(&mut page, &dispatcher.table);
-    table(&mut page, &dispatcher.table, now);
+pub fn render(core: &impl Core, process: &Process, usage: &[(&'static str, &str, f64)], now: u64) -> String {
+    let (mut page, dispatcher) = (Page::default(), core.view());
+    server(&mut page, core, process, now);
+    requests(&mut page, dispatcher.table());
+    table(&mut page, dispatcher.table(), dispatcher.mode.table_time(now));
     connections(&mut page, dispatcher);
+    if let Some(driver) = core.node() {
+        node::write(&mut page, driver, now);
+    }
     for &(name, about, value) in usage {
         page.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, about).is(value);
     }
@@ -94,7 +98,8 @@ pub fn render<S>(
     page.0
 }
 
-fn server<S>(page: &mut Page, dispatcher: &Dispatcher<S>, process: &Process, now: u64) {
+fn server(page: &mut Page, core: &impl Core, process: &Process, now: u64) {
+    let (dispatcher, pause) = (core.view(), core.pause(now));
     page.metric(m::BUILD_INFO);
     page.sample("", &[("engine", "ticketingd"), ("version", VERSION)], 1);
     let limits = &dispatcher.limits;
@@ -111,9 +116,9 @@ fn server<S>(page: &mut Page, dispatcher: &Dispatcher<S>, process: &Process, now
     page.metric(m::LOOP_LAG_SECONDS);
     page.is(seconds(process.loop_lag_ns));
     page.metric(m::DRAINING).is(u8::from(dispatcher.is_draining));
-    page.metric(m::READY).is(u8::from(!dispatcher.is_draining));
+    page.metric(m::READY).is(u8::from(core.not_ready(now).is_none()));
     page.metric(m::GRANTS_PAUSED_SECONDS);
-    page.by("reason", [("restart_grace", seconds(dispatcher.table.grace_until.unwrap_or(0).saturating_sub(now)))]);
+    page.by("reason", [(pause.reason, seconds(pause.left_ns))]);
     if !process.failing.is_empty() {
         page.metric(m::RELOAD_FAILING);
         page.by("file", process.failing.iter().map(|(&file, &is_failing)| (file, u8::from(is_failing))));
@@ -167,11 +172,11 @@ fn table(page: &mut Page, table: &Table, now: u64) {
     page.is(seconds(oldest_ns));
 }
 
-fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S>) {
+fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S, impl Mode>) {
     let counters = &dispatcher.counters;
     let mut errors = counters.errors.clone();
-    errors.insert(ERROR_LEASE_TOO_LONG, dispatcher.table.counts.leases_too_long);
-    *errors.entry(ERROR_FORBIDDEN).or_default() += dispatcher.table.counts.forbidden;
+    errors.insert(ERROR_LEASE_TOO_LONG, dispatcher.table().counts.leases_too_long);
+    *errors.entry(ERROR_FORBIDDEN).or_default() += dispatcher.table().counts.forbidden;
     let errors = (0..=u8::MAX).filter_map(|code| Some((error(code)?.0, errors.get(&code).copied().unwrap_or(0))));
     page.metric(m::ERRORS_TOTAL).by("code", errors);
     page.metric(m::CONNECTIONS);

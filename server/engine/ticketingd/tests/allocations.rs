@@ -7,9 +7,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use ring::hmac;
+use ticketing_node::log::{Level, Log};
 use ticketing_table::constants_gen::*;
+use ticketingd::driver::core::InMemory;
 use ticketingd::driver::Server;
-use ticketingd::log::{Level, Log};
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::Settings;
 
@@ -47,7 +48,7 @@ fn frame(op: u8, parts: &[&[u8]]) -> Vec<u8> {
 
 /// A server whose turns run in the test's thread.
 struct Rig {
-    server: Server,
+    server: Server<InMemory>,
     allocations: usize,
     requests: u64,
 }
@@ -58,7 +59,11 @@ impl Rig {
         for (flag, value) in [("listen", "127.0.0.1:0"), ("keepalive", "1h")] {
             given.add_flag(Given::setting_of_flag(flag).unwrap(), value).unwrap();
         }
-        let server = Server::start(&Settings::load(&given).unwrap(), Log::new(drop, false, Level::Info)).unwrap();
+        let server = Server::in_memory(
+            &Settings::load(&given).unwrap(),
+            Log::new(drop, std::time::SystemTime::now, false, Level::Info),
+        )
+        .unwrap();
         Rig { server, allocations: 0, requests: 0 }
     }
 

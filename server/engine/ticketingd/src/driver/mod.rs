@@ -1,35 +1,45 @@
 //! The event loop. In each turn, it reads a bounded share from each connection that has input, runs
 //! the dispatcher once, and writes once to each connection that has output.
 
+pub mod core;
+mod disk;
 mod listener;
 pub mod memory;
+pub mod node_driver;
+mod node_watch;
+pub mod open_node;
 mod pace;
-mod socket;
+mod queues;
+pub mod snapshot_waiters;
+pub mod socket;
 pub mod system;
 pub mod threads;
 mod watch;
 mod web;
 
-use std::collections::{BTreeSet, VecDeque};
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token, Waker};
+use ticketing_node::dispatcher::Secret;
+use ticketing_node::dispatcher::{Dispatcher, State, PART_BYTES};
+use ticketing_node::log::{Level, Log, Value};
 use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
+use self::core::{Core, InMemory};
 use self::listener::{Accepted, Listener};
+use self::node_driver::NodeDriver;
 use self::pace::Pace;
+use self::queues::Queues;
 use self::socket::Socket;
 use self::system::clock_ns;
 use self::watch::{Update, Watcher};
 use self::web::Web;
 use crate::cli::Failure;
-use crate::dispatcher::{Dispatcher, State, PART_BYTES};
-use crate::log::{Level, Log, Value};
-use crate::settings::secrets::Secret;
 use crate::settings::tls::{explain, Configs};
 use crate::settings::values::Address;
 use crate::settings::Settings;
@@ -57,7 +67,8 @@ enum Source {
     Client(u32),
     Visitor(u32),
     Listener,
-    Watcher,
+    /// Another thread has a result.
+    Thread,
 }
 
 impl Source {
@@ -71,7 +82,7 @@ impl From<Source> for Token {
             Source::Client(number) => (number, 0),
             Source::Visitor(number) => (number, 1),
             Source::Listener => (0, 2),
-            Source::Watcher => (0, 3),
+            Source::Thread => (0, 3),
         };
         Token((number as usize) << 2 | kind)
     }
@@ -83,39 +94,13 @@ impl From<Token> for Source {
             (0, number) => Source::Client(number),
             (1, number) => Source::Visitor(number),
             (2, _) => Source::Listener,
-            _ => Source::Watcher,
+            _ => Source::Thread,
         }
     }
 }
 
-/// The connections that have input, in the order in which they are read.
-#[derive(Default)]
-struct Queues {
-    clients: VecDeque<u32>,
-    handshakes: VecDeque<u32>,
-    /// The numbers and slots of the TLS connections that wait for a signature. They come after the other
-    /// handshakes, so that no signature goes to waste. The newest is first, because in a crowd the oldest
-    /// are about to give up.
-    unsigned: BTreeSet<(u64, u32)>,
-}
-
-impl Queues {
-    /// Add a connection if it should be read.
-    fn offer(&mut self, dispatcher: &mut Dispatcher<Socket>, slot: u32) {
-        let connection = &mut dispatcher.connections[slot];
-        if connection.socket.may_have_input() && !connection.socket.is_queued && connection.state != State::Paused {
-            if connection.socket.awaits_signature() {
-                self.unsigned.insert((connection.number, slot));
-                return;
-            }
-            connection.socket.is_queued = true;
-            if connection.is_in_handshake() { &mut self.handshakes } else { &mut self.clients }.push_back(slot);
-        }
-    }
-}
-
-pub struct Server {
-    dispatcher: Dispatcher<Socket>,
+pub struct Server<C> {
+    pub core: C,
     poll: Poll,
     events: Events,
     listeners: Vec<Listener>,
@@ -133,28 +118,40 @@ pub struct Server {
     lags_ns: [u64; LAG_SAMPLES],
 }
 
-impl Server {
-    /// Load the TLS files and listen on all addresses.
-    pub fn start(settings: &Settings, log: Log) -> Result<Self, Failure> {
+impl Server<InMemory> {
+    pub fn in_memory(settings: &Settings, log: Log) -> Result<Self, Failure> {
+        let secrets = settings.access.secrets.clone();
+        Server::start(settings, |_| Ok(Dispatcher::new(settings.limits, secrets, log, system::unix_ms(), clock_ns())))
+    }
+}
+
+impl Server<NodeDriver> {
+    pub fn on_disk(settings: &Settings, path: &Path, log: Log) -> Result<Self, Failure> {
+        Server::start(settings, |waker| NodeDriver::open(settings, path, log, waker))
+    }
+}
+
+impl<C: Core> Server<C> {
+    /// Load the TLS files, create the core, and listen on all addresses.
+    fn start(settings: &Settings, core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>) -> Result<Self, Failure> {
         let pems = settings.tls.clone().map(|files| files.read().map(|pems| (files, pems))).transpose()?;
         let tls = pems.as_ref().map(|(files, pems)| files.load(pems)).transpose()?;
+        let poll = Poll::new()?;
+        let waker = Arc::new(Waker::new(poll.registry(), Source::Thread.into())?);
+        let mut core = core(waker.clone())?;
+        core.dispatcher().has_input = Socket::has_input;
         let mut listeners = Listener::bind_all("--listen", &settings.listen).map_err(Failure::Bind)?;
         let mut web = Web::default();
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen).map_err(Failure::Bind)?;
         web.process.expiries = tls.as_ref().map_or(Vec::new(), |tls| tls.expiries.clone());
-        let poll = Poll::new()?;
         for listener in listeners.iter_mut().chain(&mut web.listeners) {
             poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
         }
-        let waker = Waker::new(poll.registry(), Source::Watcher.into())?;
         let watcher = Watcher::new(settings.access.clone(), pems);
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
-        let unix_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let now = clock_ns();
-        let mut dispatcher = Dispatcher::new(settings.limits, settings.access.secrets.clone(), log, unix_ms, now);
-        dispatcher.has_input = Socket::has_input;
         Ok(Server {
-            dispatcher,
+            core,
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             listeners,
@@ -178,18 +175,30 @@ impl Server {
     }
 
     pub fn log(&mut self) -> &mut Log {
-        &mut self.dispatcher.log
+        &mut self.core.dispatcher().log
     }
 
     pub fn has_connections(&self) -> bool {
-        self.dispatcher.connections.len() > 0
+        self.core.view().connections.len() > 0
     }
 
     /// Stop accepting connections, and ask all clients to leave in the next turn.
     pub fn drain(&mut self) {
         self.listeners.clear();
-        self.dispatcher.drain(clock_ns());
+        self.core.dispatcher().drain(clock_ns());
         self.due_ns = 0;
+    }
+
+    /// Close all connections without sending anything more, and finish the queued writes.
+    pub fn close(&mut self) {
+        self.listeners.clear();
+        let dispatcher = self.core.dispatcher();
+        for slot in dispatcher.connections.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+            dispatcher.remove(slot);
+        }
+        if let Some(node) = self.core.node_mut() {
+            node.close();
+        }
     }
 
     /// Have the secret, access and TLS files read again.
@@ -199,7 +208,7 @@ impl Server {
     }
 
     /// Wait until there is something to do or a signal arrives, and do one turn.
-    pub fn turn(&mut self) -> io::Result<()> {
+    pub fn turn(&mut self) -> Result<(), Failure> {
         let timeout = Duration::from_nanos(self.due_ns.saturating_sub(clock_ns()));
         match self.poll.poll(&mut self.events, Some(timeout)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
@@ -217,33 +226,35 @@ impl Server {
         // A lease must not begin before its request was read.
         let now = clock_ns();
         if now > self.stalls_at_ns {
-            self.dispatcher.discount_stall(now - self.stalls_at_ns, now);
+            self.core.dispatcher().discount_stall(now - self.stalls_at_ns, now);
             self.web.discount_stall(now - self.stalls_at_ns);
         }
         self.stalls_at_ns = now + GAP_NS_MAX;
-        self.due_ns = self.dispatcher.end_turn(now).min(self.tick_ns);
-        self.pace.measured(bytes, clock_ns() - now);
-        while let Some(slot) = self.dispatcher.next_with_news() {
+        self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
+        // A node's queue has a work budget of its own.
+        match self.core.node() {
+            None => self.pace.measured(bytes, clock_ns() - now),
+            Some(_) => self.queues.unpark(self.core.dispatcher()),
+        }
+        while let Some(slot) = self.core.dispatcher().next_with_news() {
             self.write(slot, now);
         }
         self.limit_memory(now);
-        self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &self.dispatcher, now));
-        let Queues { clients, handshakes, unsigned } = &self.queues;
-        let has_input = !clients.is_empty() || !handshakes.is_empty() || !unsigned.is_empty();
-        if has_input || self.listeners.iter().any(|listener| listener.is_ready) {
+        self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &self.core, now));
+        if self.queues.has_input() || self.listeners.iter().any(|listener| listener.is_ready) {
             self.due_ns = now;
         }
         Ok(())
     }
 
     fn limit_memory(&mut self, now: u64) {
-        if self.dispatcher.buffers_may_be_full() {
-            for slot in self.dispatcher.limit_buffers(Socket::buffered_bytes, now) {
-                self.dispatcher.connections[slot].socket.abandon();
+        if self.core.dispatcher().buffers_may_be_full() {
+            for slot in self.core.dispatcher().limit_buffers(Socket::buffered_bytes, now) {
+                self.core.dispatcher().connections[slot].socket.abandon();
                 self.due_ns = now;
             }
         }
-        if self.trims.is_due(self.dispatcher.footprint_bytes(), now) {
+        if self.trims.is_due(self.core.dispatcher().footprint_bytes(), now) {
             memory::trim();
         }
     }
@@ -252,17 +263,17 @@ impl Server {
         let mut has_updates = false;
         for event in &self.events {
             match event.token().into() {
-                Source::Client(slot) if self.dispatcher.connections.get(slot).is_some() => {
-                    if self.dispatcher.connections[slot].socket.on_event(event) {
-                        self.dispatcher.announce(slot);
+                Source::Client(slot) if self.core.dispatcher().connections.get(slot).is_some() => {
+                    if self.core.dispatcher().connections[slot].socket.on_event(event) {
+                        self.core.dispatcher().announce(slot);
                     }
-                    self.queues.offer(&mut self.dispatcher, slot);
+                    self.queues.offer(self.core.dispatcher(), slot);
                 }
                 Source::Client(_) => {}
                 Source::Visitor(number) => self.web.on_event(number, event),
                 // There are few listeners, and trying one in vain is cheap.
                 Source::Listener => self.listeners.iter_mut().chain(&mut self.web.listeners).for_each(Listener::retry),
-                Source::Watcher => has_updates = true,
+                Source::Thread => has_updates = true,
             }
         }
         while let Some(update) = has_updates.then(|| self.watcher.1.try_recv().ok()).flatten() {
@@ -275,7 +286,9 @@ impl Server {
         self.lags_ns[0] = now - std::mem::replace(&mut self.tick_ns, now + TICK_NS);
         self.web.process.loop_lag_ns = self.lags_ns.into_iter().max().unwrap_or(0);
         // Input piles up in the kernel without any turn seeing it.
-        self.dispatcher.expect_buffered(|socket| if socket.may_have_input() { socket.buffered_bytes() } else { 0 });
+        self.core
+            .dispatcher()
+            .expect_buffered(|socket| if socket.may_have_input() { socket.buffered_bytes() } else { 0 });
         // A listener that ran out of descriptors gets no new event for the connections that wait.
         self.listeners.iter_mut().chain(&mut self.web.listeners).for_each(Listener::retry);
     }
@@ -310,14 +323,13 @@ impl Server {
 
     fn use_secrets(&mut self, secrets: Vec<Secret>, level: Level, event: &str, now: u64) {
         let names = Value::list(secrets.iter().map(|secret| &secret.name));
-        self.dispatcher.replace_secrets(secrets, now);
+        self.core.dispatcher().replace_secrets(secrets, now);
         self.log().always(level, event, "", vec![("what", Value::text("secrets")), ("names", names)]);
     }
 
     /// Read from each queued client once, and return the number of bytes.
     fn read_clients(&mut self, share_bytes: usize, now: u64) -> usize {
-        let part_bytes = self.dispatcher.part_bytes().min(self.pace.part_bytes);
-        let (room, mut total) = (share_bytes.clamp(SMALL_READ_BYTES, part_bytes), 0);
+        let (room, mut total) = (share_bytes.clamp(SMALL_READ_BYTES, self.pace.part_bytes), 0);
         for _ in 0..self.queues.clients.len() {
             let Some(slot) = self.queues.clients.pop_front() else { break };
             total += self.read(slot, room, now);
@@ -338,7 +350,7 @@ impl Server {
         }
         // Each turn has at least one signature, so that slow handshakes can't keep new ones out.
         while let Some((_, slot)) = self.queues.unsigned.pop_last() {
-            self.dispatcher.connections[slot].socket.is_queued = true;
+            self.core.dispatcher().connections[slot].socket.is_queued = true;
             self.read(slot, SMALL_READ_BYTES, now);
             if clock_ns() > now + HANDSHAKES_NS {
                 break;
@@ -349,10 +361,15 @@ impl Server {
     /// Pass up to `room` bytes from a queued connection to the dispatcher, and return their number.
     fn read(&mut self, slot: u32, room: usize, now: u64) -> usize {
         // The connection may have been closed or paused since it joined the queue.
-        if !self.dispatcher.connections.get(slot).is_some_and(|connection| connection.socket.is_queued) {
+        if !self.core.dispatcher().connections.get(slot).is_some_and(|connection| connection.socket.is_queued) {
             return 0;
         }
-        let connection = &mut self.dispatcher.connections[slot];
+        let room = room.min(self.core.dispatcher().part_bytes(slot));
+        if room == 0 {
+            self.queues.parked.push(slot);
+            return 0;
+        }
+        let connection = &mut self.core.dispatcher().connections[slot];
         connection.socket.is_queued = false;
         if connection.state == State::Paused {
             return 0;
@@ -363,39 +380,39 @@ impl Server {
         let (has_ended, is_securing, wants_write) = (socket.has_ended, socket.is_securing(), socket.wants_write());
         let bytes = *result.as_ref().unwrap_or(&0);
         if was_securing && !is_securing {
-            self.dispatcher.await_hello(slot, now);
+            self.core.dispatcher().await_hello(slot, now);
         }
         if bytes > 0 {
-            self.dispatcher.feed(slot, &self.buffer[..bytes], now);
+            self.core.feed(slot, &self.buffer[..bytes], now);
         }
         match result {
-            Err(error) => self.dispatcher.tls_failed(slot, &explain(&error), now),
+            Err(error) => self.core.dispatcher().tls_failed(slot, &explain(&error), now),
             Ok(_) if has_ended && is_securing => {
-                self.dispatcher.tls_failed(slot, "the handshake was not finished", now)
+                self.core.dispatcher().tls_failed(slot, "the handshake was not finished", now)
             }
-            Ok(_) if has_ended => self.dispatcher.eof(slot, now),
-            Ok(_) if wants_write => self.dispatcher.announce(slot),
+            Ok(_) if has_ended => self.core.dispatcher().eof(slot, now),
+            Ok(_) if wants_write => self.core.dispatcher().announce(slot),
             Ok(_) => {}
         }
-        self.queues.offer(&mut self.dispatcher, slot);
+        self.queues.offer(self.core.dispatcher(), slot);
         bytes
     }
 
     fn write(&mut self, slot: u32, now: u64) {
-        let (socket, output) = self.dispatcher.connections[slot].output();
+        let (socket, output) = self.core.dispatcher().connections[slot].output();
         let (bytes, is_full) = socket.write(output);
         socket.await_room(self.poll.registry(), Source::Client(slot).into(), is_full);
-        self.dispatcher.wrote(slot, bytes, is_full, now);
-        let connection = &mut self.dispatcher.connections[slot];
+        self.core.dispatcher().wrote(slot, bytes, is_full, now);
+        let connection = &mut self.core.dispatcher().connections[slot];
         let has_said_all = matches!(connection.state, State::Lingering { .. }) && !is_full;
         if has_said_all {
             connection.socket.end_writing();
         }
         if connection.state == State::Closed || (has_said_all && connection.socket.has_ended) {
             self.queues.unsigned.remove(&(connection.number, slot));
-            self.dispatcher.remove(slot);
+            self.core.dispatcher().remove(slot);
         } else {
-            self.queues.offer(&mut self.dispatcher, slot);
+            self.queues.offer(self.core.dispatcher(), slot);
         }
     }
 
@@ -425,8 +442,13 @@ impl Server {
             Some(configs) => ("tls", Some(configs.clone())),
             None => ("tcp", None),
         };
-        let slot =
-            self.dispatcher.open(Socket::new(accepted.stream, tls), accepted.peer, transport, system::random(), now);
-        self.dispatcher.connections[slot].socket.register(self.poll.registry(), Source::Client(slot).into());
+        let slot = self.core.dispatcher().open(
+            Socket::new(accepted.stream, tls),
+            accepted.peer,
+            transport,
+            system::random(),
+            now,
+        );
+        self.core.dispatcher().connections[slot].socket.register(self.poll.registry(), Source::Client(slot).into());
     }
 }

@@ -1,7 +1,7 @@
 //! Limits what one connection may send in a turn by how long its requests take. In a table with a
 //! million waiters, a request costs fifty times as much as in a small one.
 
-use crate::dispatcher::PART_BYTES;
+use ticketing_node::dispatcher::PART_BYTES;
 
 /// How long the dispatcher should work for one connection in a turn.
 const PART_NS: u64 = 100_000;

@@ -10,6 +10,16 @@ pub fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
+pub fn unix_ms() -> u64 {
+    std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+/// Let the other threads go first. Only Linux has a priority for each thread.
+pub fn lower_priority_of_thread() {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::nice(10);
+}
+
 #[cfg(unix)]
 mod platform {
     use std::os::fd::AsRawFd;
@@ -20,8 +30,8 @@ mod platform {
     use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
     use rustix::time::{clock_gettime, ClockId};
 
-    use crate::settings::Limits;
-    use crate::SECOND;
+    use ticketing_node::dispatcher::Limits;
+    use ticketing_node::SECOND;
 
     const FILES_BESIDE_CONNECTIONS: u64 = 256;
 
@@ -132,7 +142,7 @@ mod platform {
         false
     }
 
-    pub fn raise_file_limit(_: &crate::settings::Limits) -> Option<String> {
+    pub fn raise_file_limit(_: &ticketing_node::dispatcher::Limits) -> Option<String> {
         None
     }
 

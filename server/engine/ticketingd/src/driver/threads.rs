@@ -1,10 +1,11 @@
-//! The two things that may block, each in a thread of its own: writing the log, and reading files
-//! that have changed.
+//! Starts threads for what may block. Every server has two: one writes the log lines, and one reads the
+//! files that have changed.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{channel, sync_channel, Receiver, RecvTimeoutError, Sender};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::system::clock_ns;
@@ -13,6 +14,10 @@ use super::watch::{Update, Watcher};
 const QUEUED_LINES_MAX: usize = 4096;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
+    std::thread::Builder::new().name(name.into()).spawn(run).expect("the system can't start a thread")
+}
 
 /// Start the thread that writes to standard error. Return a function that queues a line or drops it,
 /// and one that waits for the queued lines after the first function has been dropped.

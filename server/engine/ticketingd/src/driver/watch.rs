@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ticketing_node::dispatcher::Secret;
+use ticketing_node::SECOND;
+
 use crate::settings::access::{Access, Contents};
-use crate::settings::secrets::Secret;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
-use crate::SECOND;
 
 /// The names of the files in metrics.
 const ACCESS_FILES: [&str; 2] = ["secret-file", "access-file"];

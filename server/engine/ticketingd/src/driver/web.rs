@@ -5,17 +5,17 @@ use std::collections::VecDeque;
 
 use mio::event::Event;
 use mio::Registry;
+use ticketing_node::log::Bucket;
+use ticketing_node::SECOND;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
+use super::core::Core;
 use super::listener::Listener;
 use super::socket::Socket;
 use super::{system, Source};
-use crate::dispatcher::Dispatcher;
 use crate::http::{self, Page, Request, TEXT};
-use crate::log::Bucket;
 use crate::metrics::{self, Process};
-use crate::SECOND;
 
 /// Above this number the oldest connection is closed, so that idle ones can't block a probe.
 const CONNECTIONS_MAX: usize = 64;
@@ -67,12 +67,12 @@ impl Web {
     }
 
     /// Do a bounded amount of work, and return when to call again.
-    pub fn turn<S>(&mut self, registry: &Registry, dispatcher: &Dispatcher<S>, now: u64) -> u64 {
+    pub fn turn(&mut self, registry: &Registry, core: &impl Core, now: u64) -> u64 {
         let mut due_ns = self.accept(registry, now);
         for _ in 0..self.visitors.len() {
             let Some(mut visitor) = self.visitors.pop_front() else { break };
             let is_unread = || matches!(visitor.step, Step::Reading(_)) && visitor.socket.has_input();
-            if (now < visitor.until_ns || is_unread()) && self.serve(&mut visitor, registry, dispatcher, now) {
+            if (now < visitor.until_ns || is_unread()) && self.serve(&mut visitor, registry, core, now) {
                 due_ns = due_ns.min(match visitor.step {
                     _ if visitor.socket.may_have_input() => now,
                     Step::Waiting(_) => now + NS_PER_SCRAPE,
@@ -104,7 +104,7 @@ impl Web {
     }
 
     /// Move a connection on as far as possible. Return false if it is finished.
-    fn serve<S>(&mut self, visitor: &mut Visitor, registry: &Registry, dispatcher: &Dispatcher<S>, now: u64) -> bool {
+    fn serve(&mut self, visitor: &mut Visitor, registry: &Registry, core: &impl Core, now: u64) -> bool {
         let Visitor { socket, step, .. } = visitor;
         if socket.may_have_input() {
             let mut buffer = [0; 2048];
@@ -118,7 +118,7 @@ impl Web {
         }
         if let Step::Waiting(request) = *step {
             if request.page != Page::Metrics || self.scrapes.take(SCRAPES_BURST, NS_PER_SCRAPE, now) {
-                *step = Step::Writing(self.respond(request, dispatcher, now));
+                *step = Step::Writing(self.respond(request, core, now));
             }
         }
         match step {
@@ -138,16 +138,18 @@ impl Web {
         }
     }
 
-    fn respond<S>(&mut self, request: Request, dispatcher: &Dispatcher<S>, now: u64) -> Vec<u8> {
+    fn respond(&mut self, request: Request, core: &impl Core, now: u64) -> Vec<u8> {
         match request.page {
             Page::Error(status, text) => request.response(status, TEXT, text),
             Page::Health => request.response("200 OK", TEXT, "ok"),
-            Page::Readiness if dispatcher.is_draining => request.response("503 Service Unavailable", TEXT, "draining"),
-            Page::Readiness => request.response("200 OK", TEXT, "ready"),
+            Page::Readiness => match core.not_ready(now) {
+                Some(reason) => request.response("503 Service Unavailable", TEXT, &reason),
+                None => request.response("200 OK", TEXT, "ready"),
+            },
             Page::Metrics => {
                 if now >= self.page.1 {
                     let begun_ns = system::cpu_clock_ns();
-                    let text = metrics::render(dispatcher, &self.process, &system::usage(), now);
+                    let text = metrics::render(core, &self.process, &system::usage(), now);
                     let cost_ns = system::cpu_clock_ns() - begun_ns;
                     self.page = (text, if cost_ns > CHEAP_NS { now + FRESH_FOR_COSTS * cost_ns } else { now });
                 }

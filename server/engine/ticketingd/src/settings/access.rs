@@ -3,10 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
+use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
-use super::secrets::{self, Secret};
+use super::secrets;
 
 const BLANKS: &[u8] = b" \t";
 

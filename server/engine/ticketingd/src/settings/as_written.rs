@@ -59,3 +59,12 @@ fn expanded(path: &str) -> Option<String> {
     }
     Some(real + &path[done..])
 }
+
+/// Return a path as one word for a shell.
+pub fn for_shell(path: &std::path::Path) -> String {
+    let text = path.to_string_lossy();
+    if !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "@%+=:,./-_".contains(letter)) {
+        return text.into();
+    }
+    format!("'{}'", text.replace('\'', r#"'"'"'"#))
+}

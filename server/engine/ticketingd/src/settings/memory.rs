@@ -1,8 +1,9 @@
 //! Derives limits from `--max-memory`, by the same rule as `ticketing-server` but with this server's costs.
 
+use ticketing_node::dispatcher::Limits;
+
 use super::sources::Given;
 use super::values::{show_size, GIB, MIB};
-use super::Limits;
 
 const LEAST_BYTES: u64 = 128 * MIB;
 /// The process, its reused buffers, and the replies to one turn of `inspect` requests.
@@ -11,6 +12,11 @@ const BASE_BYTES: u64 = 96 * MIB;
 const HELD_KEY_BYTES: u64 = 768;
 /// The worst case is a set of 16 long keys, which may also be granted above the limit on held keys.
 const WAITER_BYTES: u64 = 7680;
+/// With a data directory, a snapshot of a large table needs a second table. These are the items' sizes in
+/// its file, which may be in memory `SNAPSHOT_COPIES` times: the last one, a backup, and the new one as it grows.
+const HELD_KEY_SNAPSHOT_BYTES: u64 = 170;
+const WAITER_SNAPSHOT_BYTES: u64 = 2150;
+const SNAPSHOT_COPIES: u64 = 4;
 /// These include the kernel's socket, but not the buffers that `Limits::buffered_bytes` caps.
 const CONNECTION_BYTES: u64 = 20 << 10;
 const HANDSHAKE_BYTES: u64 = 6 << 10;
@@ -66,7 +72,7 @@ impl Budget {
         let derived = match left {
             Some(left) => share(left, claims.iter().filter(|claim| !claim.is_set).collect()),
             None => {
-                let mut defaults = Limits::load(&Given::default())?;
+                let mut defaults = super::limits(&Given::default())?;
                 let derived = share(room, self::claims(given, &mut defaults).iter().take(3).collect());
                 derived.into_iter().filter(|(name, _)| !given.has(name)).collect()
             }
@@ -117,10 +123,12 @@ fn claims<'a>(given: &Given, limits: &'a mut Limits) -> Vec<Claim<'a>> {
     let tls_bytes = if given.has("tls-cert") { TLS_BYTES } else { 0 };
     let handshakes = claim("max-handshakes", &mut limits.handshakes, HANDSHAKE_BYTES + tls_bytes, 0);
     let connection_bytes = CONNECTION_BYTES + tls_bytes + if handshakes.is_set { 0 } else { handshakes.cost_bytes };
+    let in_table =
+        |bytes, in_snapshot| if given.has("data-dir") { 2 * bytes + SNAPSHOT_COPIES * in_snapshot } else { bytes };
     let mut claims = vec![
         claim("max-connections", &mut limits.connections, connection_bytes, 3),
-        claim("max-waiters", &mut limits.waiters, WAITER_BYTES, 4),
-        claim("max-held-keys", &mut limits.held_keys, HELD_KEY_BYTES, 4),
+        claim("max-waiters", &mut limits.waiters, in_table(WAITER_BYTES, WAITER_SNAPSHOT_BYTES), 4),
+        claim("max-held-keys", &mut limits.held_keys, in_table(HELD_KEY_BYTES, HELD_KEY_SNAPSHOT_BYTES), 4),
     ];
     claims.extend(handshakes.is_set.then_some(handshakes));
     claims

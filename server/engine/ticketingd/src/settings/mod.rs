@@ -10,64 +10,35 @@ pub mod table;
 pub mod tls;
 pub mod values;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{channel, Receiver, Sender};
 
+use ticketing_node::dispatcher::{Limits, Secret};
+use ticketing_node::explain;
+use ticketing_node::log::Level;
+
 use self::access::Access;
-use self::as_written::{is_wrapped, trimmed};
+use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::memory::Budget;
-use self::secrets::Secret;
 use self::sources::{Given, SECRET_VARIABLE};
 use self::tls::TlsFiles;
 use self::values::Address;
-use crate::log::Level;
 
-#[derive(Clone, Copy)]
-pub struct Limits {
-    pub connections: u64,
-    pub handshakes: u64,
-    pub waiters_per_key: u64,
-    pub waiters: u64,
-    pub held_keys: u64,
-    pub unsent_bytes: u64,
-    pub max_lease_ms: u64,
-    pub keepalive_s: u64,
-    pub reattach_grace_ms: u64,
-    pub restart_grace_ms: u64,
-    /// The limit on the buffers of all connections together. Only `--max-memory` sets it.
-    pub buffered_bytes: Option<u64>,
-}
-
-impl Limits {
-    fn load(given: &Given) -> Result<Self, String> {
-        Ok(Limits {
-            connections: given.number("max-connections")?,
-            handshakes: given.number(if given.has("max-handshakes") { "max-handshakes" } else { "max-connections" })?,
-            waiters_per_key: given.number("max-waiters-per-key")?,
-            waiters: given.number("max-waiters")?,
-            held_keys: given.number("max-held-keys")?,
-            unsent_bytes: given.number("max-unsent-bytes")?,
-            max_lease_ms: given.number("max-lease")?,
-            keepalive_s: given.number("keepalive")? / 1000,
-            reattach_grace_ms: given.number("reattach-grace")?,
-            restart_grace_ms: given.number("restart-grace")?,
-            buffered_bytes: None,
-        })
-    }
-
-    pub fn of_table(&self) -> ticketing_table::table::Limits {
-        ticketing_table::table::Limits([
-            self.connections,
-            self.waiters_per_key,
-            self.waiters,
-            self.held_keys,
-            self.unsent_bytes,
-            self.max_lease_ms,
-            self.keepalive_s,
-            self.reattach_grace_ms,
-            self.restart_grace_ms,
-        ])
-    }
+fn limits(given: &Given) -> Result<Limits, String> {
+    Ok(Limits {
+        connections: given.number("max-connections")?,
+        handshakes: given.number(if given.has("max-handshakes") { "max-handshakes" } else { "max-connections" })?,
+        waiters_per_key: given.number("max-waiters-per-key")?,
+        waiters: given.number("max-waiters")?,
+        held_keys: given.number("max-held-keys")?,
+        unsent_bytes: given.number("max-unsent-bytes")?,
+        max_lease_ms: given.number("max-lease")?,
+        keepalive_s: given.number("keepalive")? / 1000,
+        reattach_grace_ms: given.number("reattach-grace")?,
+        restart_grace_ms: given.number("restart-grace")?,
+        buffered_bytes: None,
+    })
 }
 
 pub struct Settings {
@@ -77,6 +48,8 @@ pub struct Settings {
     pub tls: Option<TlsFiles>,
     /// The warnings from each load of the TLS files.
     pub tls_warnings: Receiver<String>,
+    pub data_dir: Option<PathBuf>,
+    pub failover_grace_ms: u64,
     pub limits: Limits,
     pub memory: Budget,
     pub logs_json: bool,
@@ -86,12 +59,14 @@ pub struct Settings {
 
 impl Settings {
     pub fn load(given: &Given) -> Result<Self, String> {
-        let mut limits = Limits::load(given)?;
+        let mut limits = limits(given)?;
         let memory = Budget::apply(given, &mut limits)?;
         let (warn, tls_warnings) = channel();
         let settings = Settings {
             listen: given.addresses("listen")?,
             http_listen: http_listen(given)?,
+            data_dir: data_dir(given)?,
+            failover_grace_ms: given.number("failover-grace")?,
             limits,
             memory,
             logs_json: given.number("log-format")? == 1,
@@ -111,9 +86,9 @@ impl Settings {
             self.access.secrets.is_empty().then_some(
                 "a secret (--secret-file), because anyone could take and release locks: `ticketingd secret` prints one",
             ),
-            (!given.has("restart-grace")).then_some(
+            (self.data_dir.is_none() && !given.has("restart-grace")).then_some(
                 "a value for --restart-grace, because a restart forgets all tickets: the longest lease of your \
-                 clients is safe, 0 grants at once",
+                 clients is safe, 0 grants at once. With --data-dir, a restart forgets nothing",
             ),
         ];
         let needs = needs.into_iter().flatten().collect::<Vec<_>>().join("; and ");
@@ -200,6 +175,30 @@ fn tls_files(given: &Given, warnings: Sender<String>) -> Result<Option<TlsFiles>
         (_, None, _) => "--tls-key",
     };
     Err(format!("TLS needs --tls-cert and --tls-key together; missing: {missing}"))
+}
+
+fn data_dir(given: &Given) -> Result<Option<PathBuf>, String> {
+    let Some(path) = given.path("data-dir")? else {
+        let (called, (text, _)) = (given.called("failover-grace"), given.text("failover-grace"));
+        let refusal =
+            format!("{called} has no effect without --data-dir (got {text:?}); set --data-dir too, or remove it");
+        return if given.has("failover-grace") { Err(refusal) } else { Ok(None) };
+    };
+    let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
+    let parent = absolute.parent().unwrap_or(&absolute);
+    let (problem, hint) = match path.metadata() {
+        Ok(found) if found.is_dir() => return Ok(Some(path)),
+        Ok(_) => ("which is not a directory".into(), None),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            (format!("which can't be read: {}", explain(&error)), None)
+        }
+        Err(_) if parent.is_dir() => return Ok(Some(path)),
+        Err(_) => ("whose parent does not exist".into(), parent.symlink_metadata().is_err().then(|| for_shell(parent))),
+    };
+    let (called, hint) = (given.called("data-dir"), hint.map_or(String::new(), |it| format!("\n  try: mkdir -p {it}")));
+    Err(format!(
+        "{called} must be a directory, or a new one in a directory that exists (got {path:?}, {problem}){hint}"
+    ))
 }
 
 fn ready_file(given: &Given) -> Result<Option<PathBuf>, String> {

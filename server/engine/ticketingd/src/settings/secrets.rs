@@ -4,40 +4,13 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use ticketing_table::constants_gen::{SECRET_BYTES_MAX, SECRET_BYTES_WARN};
+use ticketing_node::dispatcher::Secret;
+use ticketing_table::constants_gen::SECRET_BYTES_WARN;
 
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
 
 const ADVISED_BYTES: usize = SECRET_BYTES_WARN as usize;
 const EXACT_HINT: &str = ". To use a secret exactly as it is written, write `NAME:exact SECRET`";
-
-/// A secret, and a name that is safe to show.
-#[derive(Clone, PartialEq)]
-pub struct Secret {
-    pub name: String,
-    pub value: Vec<u8>,
-    /// The name as it stands in the file, which may be a secret.
-    pub written_name: String,
-    /// The start of every key that a client with this secret may use, or None if it may use none.
-    pub prefix: Option<Vec<u8>>,
-}
-
-impl Secret {
-    /// Return the secret of a server that has none.
-    pub fn empty() -> Self {
-        Secret { name: String::new(), value: Vec::new(), written_name: String::new(), prefix: Some(Vec::new()) }
-    }
-
-    pub fn new(name: &str, value: &[u8]) -> Parsed<Self> {
-        if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
-            return Err(format!("a secret must have 1 to {SECRET_BYTES_MAX} bytes (got {})", value.len()));
-        }
-        if value.iter().any(|byte| b"\0\r\n".contains(byte)) {
-            return Err("a secret must not contain NUL or line breaks".into());
-        }
-        Ok(Secret { name: name.into(), value: value.into(), written_name: name.into(), ..Secret::empty() })
-    }
-}
 
 /// Return a warning for each secret that is too short.
 pub fn weak(secrets: &[Secret]) -> Vec<String> {

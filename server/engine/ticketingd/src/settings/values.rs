@@ -23,6 +23,7 @@ impl Kind {
             Kind::ClientAddresses => "addresses as host:port, [v6]:port or unix:/path".into(),
             Kind::HttpAddresses => "off, or addresses as host:port or [v6]:port".into(),
             Kind::File => "the path of a file".into(),
+            Kind::Directory => "the path of a directory".into(),
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
             Kind::Size => "a size such as 512MiB or 1GiB".into(),
             Kind::Duration(low, high) => {

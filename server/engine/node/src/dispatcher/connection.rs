@@ -1,8 +1,8 @@
 //! The state of one client connection.
 
-use crate::frames::Greeting;
+use super::Secret;
+use crate::frames::{Greeting, SHARING_PROTOCOL};
 use crate::log::{Fields, Value};
-use crate::settings::secrets::Secret;
 
 const LANGUAGES: [&str; 8] = ["c", "csharp", "go", "java", "javascript", "python", "ruby", "rust"];
 /// The capacity that an empty output buffer keeps while its client is active.
@@ -17,7 +17,7 @@ pub enum State {
     Open,
     /// The client has too many replies to read, so its requests stay in the socket.
     Paused,
-    /// The dispatcher has ended the connection. Its last frame follows this turn's replies.
+    /// The dispatcher has ended the connection. Its last frame follows the replies that it is owed.
     Ending,
     /// The output is sent, and input is discarded. Closing a socket that has unread data would reset
     /// the connection, and the client might lose the last frame.
@@ -37,6 +37,26 @@ pub struct Identity {
     pub secret: Secret,
 }
 
+impl Identity {
+    /// The start of every key that the client may use.
+    pub fn prefix(&self) -> &[u8] {
+        self.secret.prefix.as_deref().unwrap_or_default()
+    }
+}
+
+/// What a node knows about a connection. Memory mode doesn't use it.
+#[derive(Default)]
+pub(crate) struct Served {
+    /// Whether its requests go into the log.
+    pub serves: bool,
+    /// Whether the entry with its end has been applied.
+    pub is_detached: bool,
+    /// The slot of the last leader that the client was told about.
+    pub reported_leader: u8,
+    /// The number of the last look for unread connections that found it, unless a reply has followed.
+    pub unanswered_at: Option<u32>,
+}
+
 /// A connection. `S` is whatever the driver keeps for it.
 pub struct Connection<S> {
     pub socket: S,
@@ -44,16 +64,16 @@ pub struct Connection<S> {
     /// A serial number in the upper half and the slot in the lower half. Unlike a slot, it is not
     /// reused, so replies for a closed connection can't reach its successor.
     pub number: u64,
-    pub(super) peer: String,
+    pub peer: String,
     pub(super) transport: &'static str,
     pub(super) greeting: Greeting,
     pub(super) denial_delay_ns: u64,
-    pub(super) identity: Option<Identity>,
+    pub identity: Option<Identity>,
     /// The index in `Dispatcher::handshakes`, until the handshake ends.
     pub(super) place: usize,
     /// The start of an incomplete frame.
-    pub(super) rest: Vec<u8>,
-    pub(super) out: Vec<u8>,
+    pub(crate) rest: Vec<u8>,
+    pub(crate) out: Vec<u8>,
     /// How many bytes at the start of `out` have been sent.
     pub(super) sent: usize,
     pub(super) is_blocked: bool,
@@ -61,8 +81,9 @@ pub struct Connection<S> {
     pub(super) blocked_bytes: usize,
     pub(super) has_news: bool,
     /// When the current timeout began: at the greeting, the last input, or the pause.
-    pub(super) heard_ns: u64,
+    pub(crate) heard_ns: u64,
     pub(super) due_ns: u64,
+    pub(crate) served: Served,
 }
 
 impl<S> Connection<S> {
@@ -75,8 +96,18 @@ impl<S> Connection<S> {
         matches!(self.state, State::Greeted | State::Denied)
     }
 
-    pub(super) fn is_closing(&self) -> bool {
-        matches!(self.state, State::Ending | State::Lingering { .. } | State::Closed)
+    pub(crate) fn is_closing(&self) -> bool {
+        self.state == State::Ending || self.has_said_all()
+    }
+
+    /// Whether the last frame is in the output.
+    pub(crate) fn has_said_all(&self) -> bool {
+        matches!(self.state, State::Lingering { .. } | State::Closed)
+    }
+
+    /// Whether the client's protocol version has limits and `inspect`.
+    pub(crate) fn may_share(&self) -> bool {
+        self.identity.as_ref().is_some_and(|identity| identity.version >= SHARING_PROTOCOL)
     }
 
     /// Forget bytes that have been sent, and return how many are left.
@@ -102,7 +133,7 @@ impl<S> Connection<S> {
     }
 
     /// Return the fields that identify the connection in the log.
-    pub(super) fn fields(&self) -> Fields {
+    pub(crate) fn fields(&self) -> Fields {
         let mut fields = vec![("connection", Value::plain(self.number >> 32)), ("peer", Value::text(&self.peer))];
         if let Some(Identity { client, label, secret, .. }) = &self.identity {
             fields.push(("label", Value::text(label)));

@@ -96,6 +96,7 @@ impl Bucket {
 
 pub struct Log {
     write: Box<dyn FnMut(String)>,
+    clock: fn() -> SystemTime,
     is_json: bool,
     level: Level,
     /// For each event, its rate limit and the number of lines suppressed since the last one.
@@ -104,8 +105,13 @@ pub struct Log {
 
 impl Log {
     /// `write` gets each line, with its line ending. It must not block.
-    pub fn new(write: impl FnMut(String) + 'static, is_json: bool, level: Level) -> Self {
-        Log { write: Box::new(write), is_json, level, allowances: HashMap::new() }
+    pub fn new(write: impl FnMut(String) + 'static, clock: fn() -> SystemTime, is_json: bool, level: Level) -> Self {
+        Log { write: Box::new(write), clock, is_json, level, allowances: HashMap::new() }
+    }
+
+    /// Return a log that discards its lines.
+    pub fn silent() -> Self {
+        Log::new(drop, || SystemTime::UNIX_EPOCH, false, Level::Error)
     }
 
     /// Log an event that clients can cause, unless it has been too frequent.
@@ -139,7 +145,7 @@ impl Log {
         if level < self.level {
             return;
         }
-        let (time, level) = (humantime::format_rfc3339_millis(SystemTime::now()), level.name());
+        let (time, level) = (humantime::format_rfc3339_millis((self.clock)()), level.name());
         let show = if self.is_json { json_word } else { |word: &[u8]| escaped(word, |_, letter| is_hidden(letter)) };
         let text = text.split_whitespace().map(|word| show(word.as_bytes())).collect::<Vec<_>>().join(" ");
         let line = if self.is_json {
@@ -205,7 +211,7 @@ mod tests {
     #[test]
     fn a_flood_is_suppressed_and_counted() {
         let (lines, written) = std::sync::mpsc::channel();
-        let mut log = Log::new(move |line| lines.send(line).unwrap(), false, Level::Info);
+        let mut log = Log::new(move |line| lines.send(line).unwrap(), SystemTime::now, false, Level::Info);
         for now in [0; 25].into_iter().chain([NS_PER_LINE]) {
             log.limited(now, Level::Info, "event", "", Vec::new);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ticketing_table::keys::Names;
 
-use super::Dispatcher;
+use super::{Dispatcher, Mode};
 
 /// Above this number of tickets or waiters, only an evenly spread sample is counted.
 const SAMPLE: usize = 256;
@@ -16,7 +16,7 @@ fn step_for(items: usize) -> usize {
     items.div_ceil(SAMPLE).max(1)
 }
 
-impl<S> Dispatcher<S> {
+impl<S, M: Mode> Dispatcher<S, M> {
     /// Return the number of connected clients for each secret. A server without secrets has no entry.
     pub fn connections_by_secret(&self) -> Usage<'_> {
         let named = self.secrets.iter().filter(|secret| !secret.name.is_empty());
@@ -29,7 +29,7 @@ impl<S> Dispatcher<S> {
 
     /// Return the name of the secret of a client's open connection.
     pub(super) fn secret_of_client(&self, client: u64) -> Option<&str> {
-        self.connections[*self.clients.get(&client)?].secret_name()
+        self.connection_of(client)?.secret_name()
     }
 
     /// Return the secret that uses the most of a resource, and how much, if there are several secrets.
@@ -38,9 +38,9 @@ impl<S> Dispatcher<S> {
             _ if self.secrets.len() < 2 => return None,
             "connections" => self.connections_by_secret(),
             "held_keys" => {
-                let step = step_for(self.table.tickets.len());
+                let step = step_for(self.table().tickets.len());
                 self.count(
-                    self.table.tickets.sample(step).map(|it| (it.client, &it.keys, step * it.keys.slots().len())),
+                    self.table().tickets.sample(step).map(|it| (it.client, &it.keys, step * it.keys.slots().len())),
                 )
             }
             "waiters" => self.count_waiters(|_| true),
@@ -51,12 +51,14 @@ impl<S> Dispatcher<S> {
     }
 
     fn count_waiters(&self, counts: impl Fn(&Names) -> bool) -> Usage<'_> {
-        let step = step_for(self.table.waiters.len());
-        self.count(self.table.waiters.sample(step).filter(|it| counts(&it.keys)).map(|it| (it.client, &it.keys, step)))
+        let step = step_for(self.table().waiters.len());
+        self.count(
+            self.table().waiters.sample(step).filter(|it| counts(&it.keys)).map(|it| (it.client, &it.keys, step)),
+        )
     }
 
     fn count_longest_queue(&self) -> Option<Usage<'_>> {
-        let table = &self.table;
+        let table = self.table();
         let (number, queue) = table.queues.iter().max_by_key(|(_, queue)| queue.len())?;
         if queue.detached > 0 {
             // A queue lists only its attached waiters.
@@ -73,7 +75,7 @@ impl<S> Dispatcher<S> {
         let mut usage = Usage::new();
         for (client, keys, weight) in items {
             let by_prefix = || {
-                let key = self.table.keys.bytes(keys.slots()[0]);
+                let key = self.table().keys.bytes(keys.slots()[0]);
                 let prefixes = self.secrets.iter().filter_map(|it| Some((it.prefix.as_ref()?, it.name.as_str())));
                 let matching = prefixes.filter(|(prefix, _)| !prefix.is_empty() && key.starts_with(prefix));
                 matching.min_by_key(|&(prefix, name)| (Reverse(prefix.len()), name)).map(|(_, name)| name)

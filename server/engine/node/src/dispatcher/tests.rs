@@ -3,8 +3,7 @@
 use ring::hmac;
 
 use super::*;
-use crate::settings::sources::Given;
-use crate::settings::Settings;
+use crate::frames::SHARING_PROTOCOL;
 
 const SLOT: u32 = 0;
 const STALL_NS: u64 = 100 * SECOND;
@@ -12,8 +11,7 @@ const STALL_NS: u64 = 100 * SECOND;
 /// Return a dispatcher whose one connection entered `state` at time 0, and that state's timeout. The
 /// socket is just the answer of `has_input`.
 fn dispatcher_with(state: State) -> (Dispatcher<bool>, u64) {
-    let limits = Settings::load(&Given::default()).unwrap().limits;
-    let mut dispatcher = Dispatcher::new(limits, Vec::new(), Log::new(drop, false, Level::Error), 1, 0);
+    let mut dispatcher = Dispatcher::new(Limits::default(), Vec::new(), Log::silent(), 1, 0);
     dispatcher.has_input = |&has_input| has_input;
     assert_eq!(dispatcher.open(false, "peer".into(), "tcp", Default::default(), 0), SLOT);
     let mut allowed_ns = ns(HANDSHAKE_TIMEOUT_MS);

@@ -4,7 +4,7 @@ use ring::hmac;
 use ticketing_table::constants_gen::*;
 use ticketing_table::wire;
 
-use crate::settings::secrets::Secret;
+use crate::dispatcher::Secret;
 
 /// The first protocol version with limits, `inspect` and labels in UTF-8.
 pub const SHARING_PROTOCOL: u8 = 5;
@@ -45,8 +45,43 @@ impl Refusal {
     }
 }
 
-pub fn greeting(nonce: &[u8]) -> Greeting {
-    let fields = [PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, MODE_STANDALONE, SLOT_STANDALONE];
+/// What a server says about itself and its cluster in a handshake.
+pub struct Authority {
+    pub mode: u8,
+    pub slot: u8,
+    pub role: u8,
+    pub fingerprint: [u8; FINGERPRINT_BYTES],
+    /// The leader's address, or nothing if it is unknown.
+    pub leader: Vec<u8>,
+}
+
+impl Authority {
+    pub const STANDALONE: Authority = Authority {
+        mode: MODE_STANDALONE,
+        slot: SLOT_STANDALONE,
+        role: ROLE_STANDALONE,
+        fingerprint: [0; FINGERPRINT_BYTES],
+        leader: Vec::new(),
+    };
+}
+
+fn frame(op: u8, body: &[&[u8]]) -> Vec<u8> {
+    let body = body.concat();
+    [&[op][..], &(body.len() as u16).to_be_bytes(), &body].concat()
+}
+
+/// Return the frame that asks a client to reconnect, to this address if it isn't empty.
+pub fn leader(address: &[u8]) -> Vec<u8> {
+    frame(REPLY_LEADER, &[address])
+}
+
+/// Return the only frame that a server may send unasked to no effect: no ticket has the token 0.
+pub fn sign_of_life() -> Vec<u8> {
+    frame(REPLY_DROPPED, &[&0_u64.to_be_bytes(), &[DROP_LEASE_OVER]])
+}
+
+pub fn greeting(authority: &Authority, nonce: &[u8]) -> Greeting {
+    let fields = [PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, authority.mode, authority.slot];
     [GREETING_MAGIC, &fields, nonce].concat().try_into().expect("a nonce of 16 bytes")
 }
 
@@ -109,11 +144,10 @@ impl<'a> Hello<'a> {
         secrets.iter().fold(None, |found, secret| if fits(secret) { Some(secret) } else { found })
     }
 
-    pub fn welcome(&self, greeting: &Greeting, secret: &Secret, keepalive_s: u16) -> Vec<u8> {
-        let fields = [&[ROLE_STANDALONE][..], &keepalive_s.to_be_bytes(), &[0; FINGERPRINT_BYTES]].concat();
-        let covered = [MAC_CONTEXT_SERVER, greeting, &self.0[NONCE_AT..MAC_AT], &fields].concat();
-        let header = [REPLY_WELCOME, 0, (fields.len() + PROOF_BYTES) as u8];
-        [&header, &fields[..], hmac::sign(&key(secret), &covered).as_ref()].concat()
+    pub fn welcome(&self, greeting: &Greeting, secret: &Secret, authority: &Authority, keepalive_s: u16) -> Vec<u8> {
+        let fields = [&[authority.role][..], &keepalive_s.to_be_bytes(), &authority.fingerprint].concat();
+        let covered = [MAC_CONTEXT_SERVER, greeting, &self.0[NONCE_AT..MAC_AT], &fields, &authority.leader].concat();
+        frame(REPLY_WELCOME, &[&fields, hmac::sign(&key(secret), &covered).as_ref(), &authority.leader])
     }
 }
 

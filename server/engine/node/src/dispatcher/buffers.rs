@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use ticketing_table::constants_gen::ERROR_SLOW_READER;
 
-use super::{Connection, Dispatcher, State};
+use super::{Connection, Dispatcher, Ending, LastFrame, Mode, State};
 use crate::frames::Refusal;
 
 /// The typical memory of a connection, with its socket.
@@ -33,10 +33,10 @@ impl Buffers {
     }
 }
 
-impl<S> Dispatcher<S> {
+impl<S, M: Mode> Dispatcher<S, M> {
     /// Return a rough measure of the memory in use, which falls when memory is freed.
     pub fn footprint_bytes(&self) -> usize {
-        self.table.footprint_bytes() + self.connections.len() * CONNECTION_BYTES + self.buffers.blocked_bytes
+        self.table().footprint_bytes() + self.connections.len() * CONNECTION_BYTES + self.buffers.blocked_bytes
     }
 
     /// Return a counter that rises at least as fast as the buffers outside `blocked_bytes`. A byte that
@@ -97,7 +97,7 @@ impl<S> Dispatcher<S> {
 
     fn evict(&mut self, slot: u32, now: u64) {
         if matches!(self.connections[slot].state, State::Lingering { .. }) {
-            self.ending.push((slot, Vec::new(), State::Closed));
+            self.ending.push(Ending { slot, last_frame: LastFrame::Bytes(Vec::new()), lingers: false });
         }
         self.refuse(slot, Refusal::new(ERROR_SLOW_READER, FULL), now);
         let connection = &mut self.connections[slot];

@@ -1,13 +1,16 @@
-//! Connects clients to the lock table: handshakes, takeover, limits, timers and closing. It does no
-//! I/O, and follows `ticketing_server/dispatcher`.
+//! Connects clients to the lock table: handshakes, takeover, limits, timers and closing. A `Mode` decides
+//! how their requests are executed.
 //!
-//! In each turn, the driver calls `open`, `feed` and `eof`, then `end_turn`. After that, it sends the
-//! output of each connection that `next_with_news` returns, and reports the result to `wrote`.
+//! In each turn, the driver calls `open`, `feed` and `eof`, and then ends the turn in the way of its mode.
+//! After that, it sends the output of each connection that `next_with_news` returns, and reports the result
+//! to `wrote`.
 
 mod admission;
 mod buffers;
 mod connection;
 mod events;
+mod interface;
+mod memory;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -15,19 +18,17 @@ mod usage;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::mem::take;
 
-use ticketing_table::batch::{self, Batch};
 use ticketing_table::constants_gen::*;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::slab::Slab;
 use ticketing_table::table::{Table, MS};
 
 use self::buffers::Buffers;
-use self::connection::Identity;
-pub use self::connection::{Connection, State};
-use crate::frames::{self, Refusal, NONCE_BYTES, SHARING_PROTOCOL};
+pub use self::connection::{Connection, Identity, State};
+pub use self::interface::{Limits, Mode, Secret};
+pub use self::memory::Memory;
+use crate::frames::{self, Authority, Refusal, NONCE_BYTES};
 use crate::log::{Fields, Level, Log, Value};
-use crate::settings::secrets::Secret;
-use crate::settings::Limits;
 use crate::SECOND;
 
 /// Random bytes for a connection's nonce, for the delay of `auth_failed`, and for an eviction.
@@ -35,13 +36,9 @@ pub type Entropy = [u8; NONCE_BYTES + 8];
 
 /// The most bytes to take from one connection in a turn.
 pub const PART_BYTES: usize = 16_384;
-/// The same limit while a set waits, because one request can then cause much more work.
-const PART_BYTES_OF_SETS: usize = 1024;
 const TIMERS_PER_TURN: usize = 256;
 /// How long an expired timeout waits for the driver to pass on a connection's input.
 const UNREAD_NS: u64 = SECOND;
-/// The frame that asks a client to reconnect.
-const NO_LEADER: &[u8] = &[REPLY_LEADER, 0, 0];
 
 #[derive(Default)]
 pub struct Counters {
@@ -63,8 +60,8 @@ pub fn close_reason(code: u8) -> Option<&'static str> {
     }
 }
 
-pub struct Dispatcher<S> {
-    pub table: Table,
+pub struct Dispatcher<S, M = Memory> {
+    pub mode: M,
     pub limits: Limits,
     pub counters: Counters,
     pub log: Log,
@@ -73,17 +70,16 @@ pub struct Dispatcher<S> {
     pub connections: Slab<Connection<S>>,
     /// The slots of the connections that are still in the handshake.
     pub handshakes: Vec<u32>,
-    /// Returns whether a socket has input that `feed` has yet to get. `end_turn` asks before it closes a
+    /// Returns whether a socket has input that `feed` has yet to get. The dispatcher asks before it closes a
     /// connection for a missing hello or for silence.
     pub has_input: fn(&S) -> bool,
     /// If this is empty, all secrets have been revoked, and nobody is admitted.
     secrets: Vec<Secret>,
-    batch: Batch,
+    pub(crate) authority: Authority,
     /// The slot of each connected client.
-    clients: HashMap<u64, u32>,
+    pub(crate) clients: HashMap<u64, u32>,
     timers: BTreeSet<(u64, u32)>,
-    /// The connections that end in this turn, each with its last frame and the state that follows.
-    ending: Vec<(u32, Vec<u8>, State)>,
+    ending: Vec<Ending>,
     with_news: VecDeque<u32>,
     serial: u64,
     buffers: Buffers,
@@ -91,13 +87,25 @@ pub struct Dispatcher<S> {
     top_users: HashMap<&'static str, (Fields, u64)>,
 }
 
-impl<S> Dispatcher<S> {
-    /// The wall clock `unix_ms` puts all tokens above those of earlier runs.
-    pub fn new(limits: Limits, secrets: Vec<Secret>, log: Log, unix_ms: u64, now: u64) -> Self {
-        let mut table = Table::new((unix_ms << 20).saturating_sub(1), limits.of_table());
-        table.configure(limits.of_table(), now);
+/// A connection that has ended, and has yet to get its last frame.
+struct Ending {
+    slot: u32,
+    last_frame: LastFrame,
+    /// Whether the client gets time to read its output.
+    lingers: bool,
+}
+
+pub(crate) enum LastFrame {
+    Bytes(Vec<u8>),
+    /// Asks the client to reconnect, to the leader if one is known by then.
+    Farewell,
+}
+
+impl<S, M: Mode> Dispatcher<S, M> {
+    pub(crate) fn with_mode(mode: M, authority: Authority, limits: Limits, secrets: Vec<Secret>, log: Log) -> Self {
         Dispatcher {
-            table,
+            mode,
+            authority,
             limits,
             counters: Counters::default(),
             log,
@@ -107,7 +115,6 @@ impl<S> Dispatcher<S> {
             has_input: |_| false,
             // Without a secret, clients authenticate with the empty one.
             secrets: if secrets.is_empty() { vec![Secret::empty()] } else { secrets },
-            batch: Batch::default(),
             clients: HashMap::new(),
             timers: BTreeSet::new(),
             ending: Vec::new(),
@@ -118,6 +125,15 @@ impl<S> Dispatcher<S> {
         }
     }
 
+    pub fn table(&self) -> &Table {
+        self.mode.table()
+    }
+
+    /// Return a client's open connection.
+    pub fn connection_of(&self, client: u64) -> Option<&Connection<S>> {
+        Some(&self.connections[*self.clients.get(&client)?])
+    }
+
     // Input
 
     /// Greet a new connection, and return its slot.
@@ -125,7 +141,7 @@ impl<S> Dispatcher<S> {
         let (nonce, drawn) = entropy.split_at(NONCE_BYTES);
         let [delay, evicted] = [0, 4].map(|at| ticketing_table::wire::u32_at(drawn, at));
         let delay_ms = AUTH_FAILED_DELAY_MS_MIN + delay % (AUTH_FAILED_DELAY_MS_MAX - AUTH_FAILED_DELAY_MS_MIN + 1);
-        let greeting = frames::greeting(nonce);
+        let greeting = frames::greeting(&self.authority, nonce);
         let slot = self.connections.add(Connection {
             socket,
             state: State::Greeted,
@@ -144,6 +160,7 @@ impl<S> Dispatcher<S> {
             has_news: false,
             heard_ns: now,
             due_ns: NEVER,
+            served: Default::default(),
         });
         self.serial += 1;
         self.connections[slot].number = self.serial << 32 | u64::from(slot);
@@ -151,7 +168,9 @@ impl<S> Dispatcher<S> {
         self.await_hello(slot, now);
         self.announce(slot);
         let earlier = self.handshakes.len() - 1;
-        if earlier as u64 >= self.limits.handshakes {
+        if self.is_draining {
+            self.refuse(slot, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
+        } else if earlier as u64 >= self.limits.handshakes {
             // If the oldest were evicted, a crowd of clients would push each other out.
             self.log_limit("handshakes", self.limits.handshakes, now);
             let refusal = Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many open handshakes");
@@ -168,13 +187,9 @@ impl<S> Dispatcher<S> {
         }
     }
 
-    /// Return how many bytes `feed` should get from one connection in this turn.
-    pub fn part_bytes(&self) -> usize {
-        if self.table.waiting_sets > 0 {
-            PART_BYTES_OF_SETS
-        } else {
-            PART_BYTES
-        }
+    /// Return how many bytes `feed` should get from a connection in this turn. With 0, its input must wait.
+    pub fn part_bytes(&self, slot: u32) -> usize {
+        self.mode.part_bytes(&self.connections[slot])
     }
 
     pub fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
@@ -188,27 +203,27 @@ impl<S> Dispatcher<S> {
 
     /// The client has finished sending. It still gets the replies to its requests.
     pub fn eof(&mut self, slot: u32, now: u64) {
-        self.end(slot, "eof", Vec::new(), now);
+        self.end(slot, "eof", LastFrame::Bytes(Vec::new()), now);
         self.announce(slot);
     }
 
     /// Accept these secrets, and close the connections that used another or whose prefix has changed.
     pub fn replace_secrets(&mut self, secrets: Vec<Secret>, now: u64) {
         self.secrets = secrets;
-        for slot in self.clients.values().copied().collect::<Vec<_>>() {
+        for slot in self.client_slots() {
             let connection = &mut self.connections[slot];
             let Some(Identity { secret: used, .. }) = &mut connection.identity else { continue };
             // As in a handshake, the last of several names for one secret counts.
             let (level, reason, last_frame) = match self.secrets.iter().rfind(|secret| secret.value == used.value) {
-                None => (Level::Warning, "secret_removed", &[][..]),
-                Some(secret) if secret.prefix != used.prefix => (Level::Info, "access_changed", NO_LEADER),
+                None => (Level::Warning, "secret_removed", LastFrame::Bytes(Vec::new())),
+                Some(secret) if secret.prefix != used.prefix => (Level::Info, "access_changed", LastFrame::Farewell),
                 Some(secret) => {
                     used.clone_from(secret);
                     continue;
                 }
             };
             self.log.limited(now, level, reason, "", || connection.fields());
-            self.end(slot, reason, last_frame.into(), now);
+            self.end(slot, reason, last_frame, now);
         }
     }
 
@@ -218,31 +233,26 @@ impl<S> Dispatcher<S> {
         while let Some(&slot) = self.handshakes.last() {
             self.refuse(slot, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
         }
-        for slot in self.clients.values().copied().collect::<Vec<_>>() {
-            self.end(slot, "drained", NO_LEADER.into(), now);
+        for slot in self.client_slots() {
+            self.end(slot, "drained", LastFrame::Farewell, now);
         }
     }
 
     fn take_requests(&mut self, slot: u32, data: &[u8], now: u64) {
-        let connection = &mut self.connections[slot];
-        connection.heard_ns = now;
-        let (before, runs) = (connection.out.len(), self.batch.runs.len());
-        let may_share = connection.identity.as_ref().is_some_and(|it| it.version >= SHARING_PROTOCOL);
-        if !self.batch.feed(connection.number, may_share, data, &mut connection.rest, &mut connection.out) {
-            let refusal = frames::explain(&connection.rest, may_share);
-            self.refuse(slot, refusal, now);
-        } else if connection.out.len() > before {
-            if self.batch.runs.len() == runs {
-                // A client that only pings is idle, and needs no large buffer.
-                connection.out.shrink_to_fit();
-            }
-            self.announce(slot);
-        }
+        self.connections[slot].heard_ns = now;
+        M::receive(self, slot, data, now);
+    }
+
+    /// Return the slots of the connected clients in ascending order, so that a simulation can be repeated.
+    pub(crate) fn client_slots(&self) -> Vec<u32> {
+        let mut slots: Vec<u32> = self.clients.values().copied().collect();
+        slots.sort_unstable();
+        slots
     }
 
     // Closing
 
-    fn refuse(&mut self, slot: u32, refusal: Refusal, now: u64) {
+    pub(crate) fn refuse(&mut self, slot: u32, refusal: Refusal, now: u64) {
         self.refuse_naming(slot, refusal, Vec::new(), now);
     }
 
@@ -265,7 +275,7 @@ impl<S> Dispatcher<S> {
         if let Some(level) = level {
             self.log.limited(now, level, reason, &refusal.text, || [connection.fields(), more].concat());
         }
-        self.end(slot, reason, refusal.frame(), now);
+        self.end(slot, reason, LastFrame::Bytes(refusal.frame()), now);
     }
 
     /// Log a failed TLS handshake, and end its connection.
@@ -274,7 +284,7 @@ impl<S> Dispatcher<S> {
         self.eof(slot, now);
     }
 
-    fn end(&mut self, slot: u32, reason: &'static str, last_frame: Vec<u8>, now: u64) {
+    pub(crate) fn end(&mut self, slot: u32, reason: &'static str, last_frame: LastFrame, now: u64) {
         let connection = &self.connections[slot];
         if connection.is_closing() {
             return;
@@ -283,17 +293,15 @@ impl<S> Dispatcher<S> {
         if let Some(identity) = &connection.identity {
             *self.counters.welcomed.entry(connection.kind()).or_default() -= 1;
             self.clients.remove(&identity.client);
-            self.batch.push(connection.number, batch::DETACH, &[]).expect("a valid run");
+            self.mode.disconnected(connection);
             let fields = || [vec![("reason", Value::text(reason))], connection.fields()].concat();
             self.log.limited(now, Level::Debug, "disconnected", "", fields);
         } else {
             self.leave_handshakes(slot);
         }
-        let until_ns = now + ns(DRAIN_TIMEOUT_MS);
-        let next = if reason == "slow_reader" { State::Closed } else { State::Lingering { until_ns } };
-        self.ending.push((slot, last_frame, next));
+        self.ending.push(Ending { slot, last_frame, lingers: reason != "slow_reader" });
         self.connections[slot].state = State::Ending;
-        self.set_timer(slot, now + ns(CLOSING_LINGER_MS));
+        self.set_timer(slot, NEVER);
     }
 
     /// Forget a connection that is lingering or closed, and drop its socket.
@@ -305,57 +313,48 @@ impl<S> Dispatcher<S> {
 
     // Output
 
-    /// Run the timers and this turn's requests. Return when the next turn is due, or `NEVER`.
-    pub fn end_turn(&mut self, now: u64) -> u64 {
-        for _ in 0..TIMERS_PER_TURN {
-            let Some(&(_, slot)) = self.timers.first().filter(|&&(due_ns, _)| due_ns <= now) else { break };
-            self.on_timer(slot, now);
-        }
-        loop {
-            self.table.apply(&self.batch, self.table.term, now);
-            self.batch.clear();
-            for (number, frame) in take(&mut self.table.refused) {
-                self.refuse(number as u32, Refusal::of_frame(&frame), now);
-            }
-            if self.batch.runs.is_empty() {
-                break;
-            }
-        }
-        self.limit_waiters();
-        self.collect_replies();
-        for event in take(&mut self.table.counts.events) {
-            self.log_table_event(event, now);
-        }
-        for (slot, last_frame, state) in take(&mut self.ending) {
-            self.connections[slot].out.extend(last_frame);
-            self.connections[slot].state = state;
-            self.announce(slot);
-        }
-        self.table.wake_at().min(self.timers.first().map_or(NEVER, |&(due_ns, _)| due_ns))
-    }
-
-    /// With `--max-memory`, count each key that is held above its limit as a waiter. A waiter is granted
-    /// its keys even at that limit, so a client could otherwise hold any number by waiting for them.
-    fn limit_waiters(&mut self) {
-        if self.limits.buffered_bytes.is_some() {
-            let excess = (self.table.held_keys as u64).saturating_sub(self.limits.held_keys);
-            self.table.limits =
-                Limits { waiters: self.limits.waiters.saturating_sub(excess), ..self.limits }.of_table();
-        }
-    }
-
-    fn collect_replies(&mut self) {
+    /// Copy the table's replies to their connections, and call `answered` for each of those.
+    pub(crate) fn deliver_replies(&mut self, mut answered: impl FnMut(&mut Connection<S>)) {
         // The table lists the connections that sent requests first, and then those that got a key
         // from them. Starting at the end sends a grant before the reply to the release that caused it.
-        for place in (0..self.table.dirty.len()).rev() {
-            let link = &self.table.links[self.table.dirty[place]];
+        let table = self.mode.table();
+        for link in table.dirty.iter().rev().map(|&link| &table.links[link]).filter(|link| !link.out.is_empty()) {
             let slot = link.number as u32;
-            if !link.out.is_empty() && self.connections.get(slot).is_some_and(|it| it.number == link.number) {
-                self.connections[slot].out.extend_from_slice(&link.out);
-                self.announce(slot);
+            if self.connections.get(slot).is_some_and(|it| it.number == link.number && !it.has_said_all()) {
+                let connection = &mut self.connections[slot];
+                connection.out.extend_from_slice(&link.out);
+                answered(connection);
+                if !std::mem::replace(&mut connection.has_news, true) {
+                    self.with_news.push_back(slot);
+                }
             }
         }
-        self.table.forget_replies();
+    }
+
+    /// Give the connections that have ended their last frames, unless replies are still to come.
+    pub(crate) fn finish_endings(&mut self, now: u64) {
+        for ending in take(&mut self.ending) {
+            let Ending { slot, last_frame, lingers } = &ending;
+            let connection = &mut self.connections[*slot];
+            if *lingers && self.mode.is_owed_replies(connection) {
+                self.ending.push(ending);
+                continue;
+            }
+            match last_frame {
+                LastFrame::Bytes(frame) => connection.out.extend(frame),
+                LastFrame::Farewell => connection.out.extend(frames::leader(&self.authority.leader)),
+            }
+            connection.state =
+                if *lingers { State::Lingering { until_ns: now + ns(DRAIN_TIMEOUT_MS) } } else { State::Closed };
+            self.set_timer(*slot, now + ns(CLOSING_LINGER_MS));
+            self.announce(*slot);
+        }
+    }
+
+    /// Append a frame to a connection's output.
+    pub(crate) fn send(&mut self, slot: u32, frame: &[u8]) {
+        self.connections[slot].out.extend(frame);
+        self.announce(slot);
     }
 
     /// Have `next_with_news` return this connection.
@@ -391,6 +390,17 @@ impl<S> Dispatcher<S> {
     }
 
     // Timers
+
+    pub(crate) fn run_timers(&mut self, now: u64) {
+        for _ in 0..TIMERS_PER_TURN {
+            let Some(&(_, slot)) = self.timers.first().filter(|&&(due_ns, _)| due_ns <= now) else { break };
+            self.on_timer(slot, now);
+        }
+    }
+
+    pub(crate) fn next_timer_ns(&self) -> u64 {
+        self.timers.first().map_or(NEVER, |&(due_ns, _)| due_ns)
+    }
 
     /// Extend the connections' timeouts by a time in which the server couldn't run. Each timer finds its
     /// new deadline when it fires. Leases and waits are unaffected.
@@ -432,6 +442,10 @@ impl<S> Dispatcher<S> {
     }
 
     fn on_timer(&mut self, slot: u32, now: u64) {
+        if self.connections[slot].state == State::Open && self.part_bytes(slot) == 0 {
+            // The connection may only look idle because the server has stopped reading from it.
+            self.connections[slot].heard_ns = now;
+        }
         if let Some(due_ns) = self.time_left_until(slot, now) {
             return self.set_timer(slot, due_ns);
         }

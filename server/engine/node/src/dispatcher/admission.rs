@@ -6,12 +6,11 @@ use std::mem::take;
 use ticketing_table::constants_gen::*;
 
 use super::connection::{Identity, State};
-use super::Dispatcher;
+use super::{Dispatcher, Mode, Secret};
 use crate::frames::{Hello, Refusal};
 use crate::log::{Level, Value};
-use crate::settings::secrets::Secret;
 
-impl<S> Dispatcher<S> {
+impl<S, M: Mode> Dispatcher<S, M> {
     pub(super) fn take_hello(&mut self, slot: u32, data: &[u8], now: u64) {
         let data = [&take(&mut self.connections[slot].rest), data].concat();
         match Hello::read(&data) {
@@ -37,16 +36,13 @@ impl<S> Dispatcher<S> {
         let (client, hello_number, label) = (hello.client(), hello.number(), hello.label());
         // The new connection has no identity yet, so its own fields lack these.
         let newcomer = || vec![("label", Value::text(&label)), ("secret", Value::text(&secret.name))];
-        let prefix = match self.prefix_for(client, &secret) {
-            Ok(prefix) => prefix,
-            Err(text) => {
-                let mut who = newcomer();
-                let other = self.secret_of_client(client).filter(|_| secret.prefix.is_some());
-                who.extend(other.map(|name| ("other_secret", Value::text(name))));
-                self.refuse_naming(slot, Refusal::new(ERROR_FORBIDDEN, text), who, now);
-                return false;
-            }
-        };
+        if let Some(text) = self.why_forbidden(client, &secret) {
+            let mut who = newcomer();
+            let other = self.secret_of_client(client).filter(|_| secret.prefix.is_some());
+            who.extend(other.map(|name| ("other_secret", Value::text(name))));
+            self.refuse_naming(slot, Refusal::new(ERROR_FORBIDDEN, text), who, now);
+            return false;
+        }
         if let Some(&rival) = self.clients.get(&client) {
             let rival_number = self.connections[rival].identity.as_ref().map_or(0, |it| it.hello_number);
             let loser = if hello_number > rival_number { rival } else { slot };
@@ -67,25 +63,35 @@ impl<S> Dispatcher<S> {
         self.leave_handshakes(slot);
         self.clients.insert(client, slot);
         let connection = &mut self.connections[slot];
-        connection.out.extend(hello.welcome(&connection.greeting, &secret, self.limits.keepalive_s as u16));
-        self.batch.connect(connection.number, client, label.as_bytes(), prefix).expect("a valid run");
+        connection.out.extend(hello.welcome(
+            &connection.greeting,
+            &secret,
+            &self.authority,
+            self.limits.keepalive_s as u16,
+        ));
         connection.identity = Some(Identity { version: hello.version(), client, hello_number, label, secret });
         (connection.state, connection.heard_ns) = (State::Open, now);
         *self.counters.welcomed.entry(connection.kind()).or_default() += 1;
         self.log.limited(now, Level::Debug, "connected", "", || connection.fields());
+        M::connected(self, slot, now);
         self.set_timer(slot, now + self.silence_ns());
         self.announce(slot);
         true
     }
 
-    /// Return the prefix of a new connection, or why it is forbidden.
-    fn prefix_for<'s>(&self, client: u64, secret: &'s Secret) -> Result<&'s [u8], &'static str> {
-        let prefix = secret.prefix.as_deref().ok_or("this secret has no rule in the server's access file")?;
-        let rival = self.clients.get(&client).and_then(|&rival| self.connections[rival].identity.as_ref());
-        if !prefix.is_empty() && rival.is_some_and(|rival| rival.secret.prefix != secret.prefix) {
-            return Err("this client id is in use by a connection with other access");
+    fn why_forbidden(&self, client: u64, secret: &Secret) -> Option<&'static str> {
+        let rival = self.connection_of(client).and_then(|rival| rival.identity.as_ref());
+        match secret.prefix.as_deref() {
+            None => Some("this secret has no rule in the server's access file"),
+            Some([]) => None,
+            Some(_) if self.mode.ignores_prefixes() => {
+                Some("a restricted secret can't be used until every node of the cluster is upgraded")
+            }
+            Some(_) if rival.is_some_and(|rival| rival.secret.prefix != secret.prefix) => {
+                Some("this client id is in use by a connection with other access")
+            }
+            Some(_) => None,
         }
-        Ok(prefix)
     }
 
     pub(super) fn leave_handshakes(&mut self, slot: u32) {

@@ -2,7 +2,7 @@
 
 use ticketing_table::counts::Event;
 
-use super::Dispatcher;
+use super::{Dispatcher, Mode};
 use crate::log::{Level, Value};
 use crate::SECOND;
 
@@ -10,8 +10,8 @@ const TOP_USER_KEPT_NS: u64 = 10 * SECOND;
 const GRACE_TOO_SHORT: &str = "a client still uses a ticket that this server has forgotten, and grants have begun, so \
     its key may have two holders; set --restart-grace to your longest lease";
 
-impl<S> Dispatcher<S> {
-    pub(super) fn log_limit(&mut self, resource: &'static str, limit: u64, now: u64) {
+impl<S, M: Mode> Dispatcher<S, M> {
+    pub(crate) fn log_limit(&mut self, resource: &'static str, limit: u64, now: u64) {
         let Some(last) = self.log.allow(now, Level::Warning, "limit_reached") else { return };
         if self.top_users.get(resource).is_none_or(|&(_, until_ns)| now >= until_ns) {
             let fields = self.top_user(resource).map_or(Vec::new(), |(name, count)| {
@@ -24,9 +24,9 @@ impl<S> Dispatcher<S> {
         self.log.always(Level::Warning, "limit_reached", "", fields);
     }
 
-    pub(super) fn log_table_event(&mut self, event: Event, now: u64) {
+    pub(crate) fn log_table_event(&mut self, event: Event, now: u64) {
         let (name, text, keys, token, client, held_ns) = match event {
-            // `limit_waiters` may have lowered the table's limit.
+            // Memory mode may have lowered the table's limit.
             Event::Limit("waiters", _) => return self.log_limit("waiters", self.limits.waiters, now),
             Event::Limit(resource, limit) => return self.log_limit(resource, limit, now),
             Event::Ended(name, keys, token, client, held_ns) => (name, "", keys, Some(token), client, Some(held_ns)),

@@ -1,0 +1,85 @@
+//! The committed entries that a node has yet to apply.
+
+use std::collections::VecDeque;
+
+use crate::raft::messages::{AppendReply, Body, Entry, Message};
+
+/// A follower acknowledges nothing while its backlog is larger.
+const BYTES_MAX: usize = 4 << 20;
+
+pub struct Backlog {
+    entries: VecDeque<Entry>,
+    /// The entries up to this index were on disk at the start, and don't count towards the limit.
+    stored_index: u64,
+    bytes: usize,
+    /// Whether the payloads of the first entries are being read from the disk.
+    is_reading: bool,
+}
+
+impl Backlog {
+    pub fn new(stored_index: u64) -> Self {
+        Backlog { entries: VecDeque::new(), stored_index, bytes: 0, is_reading: false }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Whether `take` would return an entry.
+    pub fn is_ready(&self) -> bool {
+        self.entries.front().is_some_and(|entry| entry.payload.cached().is_some())
+    }
+
+    fn counted(&self, entry: &Entry) -> usize {
+        if entry.index > self.stored_index {
+            entry.size()
+        } else {
+            0
+        }
+    }
+
+    pub fn add(&mut self, entries: Vec<Entry>) {
+        self.bytes += entries.iter().map(|entry| self.counted(entry)).sum::<usize>();
+        if self.entries.is_empty() {
+            // This reuses the list's memory, and frees that of the long list after a start.
+            self.entries = entries.into();
+        } else {
+            self.entries.extend(entries);
+        }
+    }
+
+    /// Remove and return the oldest entry, unless its payload has yet to be read.
+    pub fn take(&mut self) -> Option<Entry> {
+        let entry = self.is_ready().then(|| self.entries.pop_front())??;
+        self.bytes -= self.counted(&entry);
+        Some(entry)
+    }
+
+    /// Return the first and last entry to read from the disk, if the next one needs that.
+    pub fn take_unread(&mut self) -> Option<(u64, u64)> {
+        let (first, last) = (self.entries.front()?.index, self.entries.back()?.index.min(self.stored_index));
+        (!self.is_ready() && !std::mem::replace(&mut self.is_reading, true)).then_some((first, last))
+    }
+
+    /// Whether the entries from `first` on are still wanted. A snapshot may have replaced them.
+    pub fn awaits(&self, first: u64) -> bool {
+        self.is_reading && self.entries.front().is_some_and(|entry| entry.index == first)
+    }
+
+    /// Take the payloads of the first entries from the same entries as they were read.
+    pub fn fill(&mut self, read: Vec<Entry>) {
+        self.is_reading = false;
+        for (entry, read) in self.entries.iter_mut().zip(read) {
+            assert_eq!((entry.index, entry.term), (read.index, read.term), "the disk has another entry than the log");
+            entry.payload = read.payload;
+        }
+    }
+
+    /// Return the messages, less the acknowledgements if the backlog is too large.
+    pub fn sendable(&self, mut messages: Vec<Message>) -> Vec<Message> {
+        if self.bytes > BYTES_MAX {
+            messages.retain(|message| !matches!(message.body, Body::AppendReply(AppendReply { accepted: true, .. })));
+        }
+        messages
+    }
+}

@@ -1,0 +1,112 @@
+//! Carries out the effects of a node in the order that Raft requires. The server and the simulator both
+//! use this module, so the simulator can detect a wrong order.
+
+use std::collections::VecDeque;
+
+use super::node::ClusterNode;
+use super::values::{Compacted, File, NodeEffects, Outgoing};
+use crate::raft::messages::{Message, Snapshot};
+use crate::raft::saves::Save;
+use crate::raft::succession::Succession;
+use crate::storage::stop_files::StopFile;
+
+/// Performs I/O for a node. No method may block on the disk or on a peer.
+pub trait Machine {
+    /// Send a message, which may get lost. An `InstallSnapshot` goes together with its file, and the evicted
+    /// payloads of an `Append` must be read first. If either fails, close the connection to the peer.
+    fn send(&mut self, message: Outgoing);
+    /// Write `save` and sync it, after all earlier ones. `install` is the file of its snapshot.
+    fn save(&mut self, save: Save, install: Option<File>);
+    /// Write a snapshot, delete the log up to its base, and then call `Interpreter::snapshot_stored`.
+    fn store_snapshot(&mut self, compacted: Compacted);
+    /// Start `snapshot_file::make`, for `ClusterNode::snapshot_made`. The entry is already on disk.
+    fn make_snapshot(&mut self, index: u64);
+    /// Start reading some or all of these entries, for `ClusterNode::entries_read`.
+    fn read_entries(&mut self, first: u64, last: u64);
+    /// Write the id into the identity file, before any later save.
+    fn store_cluster_id(&mut self, cluster_id: Vec<u8>);
+    /// Write the file `replaced`, before any later snapshot takes effect.
+    fn store_succession(&mut self, succession: Succession);
+    /// Close the connection to a peer, and send it nothing until it has connected again.
+    fn disconnect(&mut self, node_id: u64, reason: &'static str);
+    /// A call to `end` follows.
+    fn write_stop_file(&mut self, file: StopFile);
+    /// End the process, because the node can't safely continue.
+    fn end(&mut self, reason: String);
+}
+
+/// Executes a node's effects. A restarted node needs a new one.
+#[derive(Default)]
+pub struct Interpreter {
+    /// The messages that wait for a save, with its number, in the order of the saves.
+    waiting: VecDeque<(u64, Vec<Message>)>,
+    /// The snapshot that this node has made but not yet written.
+    unstored: Option<Compacted>,
+}
+
+impl Interpreter {
+    /// End a node's turn and perform its I/O. Return when the next turn is due, or `NEVER`.
+    pub fn run_turn<S>(&mut self, node: &mut ClusterNode<S>, machine: &mut impl Machine, now: u64) -> u64 {
+        self.carry_out(node.end_turn(now), machine);
+        let (due_ns, effects) = node.apply(now);
+        self.carry_out(effects, machine);
+        due_ns
+    }
+
+    pub fn carry_out(&mut self, effects: NodeEffects, machine: &mut impl Machine) {
+        // This comes first, because the messages may have entries that an old peer can't read.
+        for (node_id, reason) in effects.disconnect {
+            machine.disconnect(node_id, reason);
+        }
+        if let Some(cluster_id) = effects.met_cluster {
+            machine.store_cluster_id(cluster_id);
+        }
+        // This comes before a snapshot, which may remove the first grant from the log.
+        if let Some(succession) = effects.succession {
+            machine.store_succession(succession);
+        }
+        // The messages go first, so that this node and its peers can write in parallel.
+        effects.now.into_iter().for_each(|message| machine.send(message));
+        if let Some(save) = effects.save {
+            if let Some(snapshot) = &save.snapshot {
+                assert!(effects.install.is_some(), "no file for the snapshot of entry {}", snapshot.index);
+                self.unstored = None;
+            }
+            machine.save(save, effects.install);
+        }
+        if !effects.after_sync.is_empty() {
+            self.waiting.push_back((effects.after, effects.after_sync));
+        }
+        if let Some(compacted) = effects.compacted {
+            machine.store_snapshot(self.unstored.insert(compacted).clone());
+        }
+        if let Some(index) = effects.make_snapshot {
+            machine.make_snapshot(index);
+        }
+        if let Some((first, last)) = effects.read_entries {
+            machine.read_entries(first, last);
+        }
+        if let Some(stop) = effects.stop {
+            if let Some(file) = stop.file {
+                machine.write_stop_file(file);
+            }
+            machine.end(stop.reason);
+        }
+    }
+
+    /// Send the messages that were waiting for the saves up to `number`.
+    pub fn synced(&mut self, number: u64, machine: &mut impl Machine) {
+        let count = self.waiting.iter().take_while(|(after, _)| *after <= number).count();
+        self.waiting.drain(..count).flat_map(|(_, messages)| messages).for_each(|it| machine.send(Outgoing::Raft(it)));
+    }
+
+    /// Free the copy of a snapshot file, now that it is on disk.
+    pub fn snapshot_stored(&mut self, snapshot: &Snapshot) {
+        self.unstored.take_if(|unstored| unstored.snapshot == *snapshot);
+    }
+
+    /// Return a snapshot's file if it is still in memory.
+    pub fn file_of(&self, snapshot: &Snapshot) -> Option<File> {
+        self.unstored.as_ref().filter(|unstored| unstored.snapshot == *snapshot).map(|it| it.file.clone())
+    }
+}

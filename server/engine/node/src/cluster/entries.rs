@@ -1,0 +1,66 @@
+//! The payload of a `NOOP` entry, and the limits on a `BATCH`.
+
+use crate::dispatcher::Limits;
+use crate::fields::Fields;
+use crate::formats_gen::NOOP_HEAD_BYTES;
+
+/// If this many requests are queued for the log, the leader stops reading from clients.
+pub const REQUESTS_MAX: usize = 4096;
+/// The same limit in bytes. It is also a soft limit on the size of an entry.
+pub const BYTES_MAX: usize = 256 << 10;
+/// The work budget of an entry. A Python node applies an entry in one step, so this must stay as it is there.
+pub const WORK_MAX: usize = 512;
+/// Each client's quota of `WORK_MAX`.
+pub const SHARE_MAX: usize = WORK_MAX / 4;
+/// The most work that an entry spends on deadlines that have passed.
+pub const WORK_PER_TURN: usize = 512;
+
+/// The payload of a `NOOP`, the first entry in each term. It has every setting that affects the lock table.
+pub struct Noop {
+    pub table_version: u8,
+    pub failover_grace_ms: u64,
+    pub limits: Limits,
+    pub token_floor: u64,
+}
+
+impl Noop {
+    pub fn encode(&self) -> Vec<u8> {
+        let Limits { waiters_per_key, waiters, held_keys, max_lease_ms, reattach_grace_ms, .. } = self.limits;
+        let numbers = [
+            self.failover_grace_ms,
+            waiters_per_key,
+            waiters,
+            held_keys,
+            max_lease_ms,
+            reattach_grace_ms,
+            self.token_floor,
+        ];
+        [&[self.table_version], numbers.map(u64::to_be_bytes).as_flattened()].concat()
+    }
+
+    pub fn decode(payload: &[u8]) -> Result<Self, String> {
+        let noop = Noop::read(Fields(payload)).filter(|_| payload.len() == NOOP_HEAD_BYTES);
+        match noop.ok_or_else(|| format!("a NOOP must have {NOOP_HEAD_BYTES} bytes (got {})", payload.len()))? {
+            Noop { failover_grace_ms: grace_ms, .. } if grace_ms > u32::MAX.into() => {
+                Err(format!("the failover grace must be at most {} ms (got {grace_ms})", u32::MAX))
+            }
+            noop => Ok(noop),
+        }
+    }
+
+    fn read(mut fields: Fields) -> Option<Self> {
+        Some(Noop {
+            table_version: fields.u8()?,
+            failover_grace_ms: fields.u64()?,
+            limits: Limits {
+                waiters_per_key: fields.u64()?,
+                waiters: fields.u64()?,
+                held_keys: fields.u64()?,
+                max_lease_ms: fields.u64()?,
+                reattach_grace_ms: fields.u64()?,
+                ..Limits::default()
+            },
+            token_floor: fields.u64()?,
+        })
+    }
+}

@@ -1,0 +1,117 @@
+//! Decides when a leader adds an entry to the log, and tracks the entries in flight.
+
+use std::collections::VecDeque;
+
+use ticketing_table::deadlines::NEVER;
+use ticketing_table::table::Table;
+
+use super::callers::Callers;
+use super::entries::{WORK_MAX, WORK_PER_TURN};
+use super::turn_queue::{encode, TurnQueue, TurnRun};
+use crate::raft::core::Raft;
+use crate::raft::messages::BATCH;
+use crate::SECOND;
+
+/// The limit on the total cost of the entries that are proposed but not yet applied.
+const PROPOSED_WORK_MAX: usize = 2 * WORK_MAX;
+/// From this much pending work on, requests are no longer delayed to batch them.
+const GATHERED_WORK: usize = 128;
+/// Below this much work in flight, requests are proposed at once.
+const GATHERING_WORK_MIN: usize = 5;
+/// How long after proposing an entry the node may delay new requests to batch them.
+const GATHER_NS: u64 = 4_000_000;
+
+/// An entry that this node has proposed but not yet applied.
+pub struct Proposed {
+    pub runs: Vec<TurnRun>,
+    index: u64,
+    work: usize,
+}
+
+/// The entries that this node has proposed in its current term.
+#[derive(Default)]
+pub struct Proposals {
+    in_flight: VecDeque<Proposed>,
+    work: usize,
+    /// When the latest entry was applied.
+    applied_ns: u64,
+}
+
+impl Proposals {
+    pub fn count(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Return whether queued requests should become an entry now.
+    pub fn is_due(&self, raft: &Raft, callers: &Callers, queue: &TurnQueue) -> bool {
+        if queue.size == 0 || self.work >= PROPOSED_WORK_MAX || !raft.may_propose() || queue.has_only_busy_clients() {
+            return false;
+        }
+        let has_gathered = || raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= GATHER_NS;
+        if self.work + queue.requests >= GATHERED_WORK {
+            true
+        } else if !callers.are_in_step() {
+            self.work < GATHERING_WORK_MIN || has_gathered()
+        } else if !self.in_flight.is_empty() {
+            raft.stable_index() == raft.log.last_index() && has_gathered()
+        } else {
+            queue.requests >= callers.expected || raft.now_ns >= callers.until_ns
+        }
+    }
+
+    /// Return when queued requests stop waiting for other callers, or `NEVER`.
+    pub fn wake_ns(&self, raft: &Raft, callers: &Callers, queue: &TurnQueue) -> u64 {
+        if queue.size > 0 && self.in_flight.is_empty() && callers.until_ns > raft.now_ns {
+            return callers.until_ns as u64;
+        }
+        NEVER
+    }
+
+    /// Propose the queued requests until Raft stops accepting entries.
+    pub fn propose(&mut self, raft: &mut Raft, callers: &Callers, queue: &mut TurnQueue, table: &Table, now: u64) {
+        while self.is_due(raft, callers, queue) {
+            let (runs, work) = queue.take(table);
+            let has_deadlines = table.wake_at() <= raft.cluster_time(now as i64);
+            self.put(raft, runs, work + WORK_PER_TURN * usize::from(has_deadlines), now);
+        }
+    }
+
+    /// Return when to propose the next empty entry, or `NEVER`. `wake_at` is the table's next deadline.
+    pub fn tick_at(&self, raft: &Raft, wake_at: u64, now: u64) -> u64 {
+        if wake_at == NEVER || (!self.in_flight.is_empty() && raft.log.last_stamp() >= wake_at) {
+            return NEVER;
+        }
+        let mut due_ns = now + wake_at.saturating_sub(raft.cluster_time(now as i64));
+        if self.in_flight.is_empty() {
+            // An idle log gets an entry every second, so that a restart prolongs no lease by much.
+            due_ns = due_ns.min(self.applied_ns + SECOND);
+        }
+        due_ns.clamp(now, NEVER)
+    }
+
+    /// Propose an empty entry, which only advances the table's clock.
+    pub fn tick(&mut self, raft: &mut Raft, now: u64) {
+        self.put(raft, Vec::new(), WORK_PER_TURN, now);
+    }
+
+    /// Return and forget the entry at `index`, or return None if another node proposed it.
+    pub fn take(&mut self, raft: &Raft, index: u64) -> Option<Proposed> {
+        self.applied_ns = raft.now_ns as u64;
+        let proposed = (self.in_flight.front()?.index == index).then(|| self.in_flight.pop_front())??;
+        self.work -= proposed.work;
+        Some(proposed)
+    }
+
+    /// Return and forget the runs of the entries that are not on this node's disk.
+    pub fn take_unsynced(&mut self, raft: &Raft) -> Vec<TurnRun> {
+        let unsynced = self.in_flight.split_off(self.in_flight.partition_point(|it| it.index <= raft.stable_index()));
+        self.work -= unsynced.iter().map(|proposed| proposed.work).sum::<usize>();
+        unsynced.into_iter().flat_map(|proposed| proposed.runs).collect()
+    }
+
+    fn put(&mut self, raft: &mut Raft, runs: Vec<TurnRun>, work: usize, now: u64) {
+        let index = raft.propose(encode(&runs), now as i64, BATCH).expect("a Raft core that is ready for an entry");
+        self.in_flight.push_back(Proposed { runs, index, work });
+        self.work += work;
+    }
+}

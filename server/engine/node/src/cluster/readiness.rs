@@ -1,0 +1,42 @@
+//! Decides whether the cluster can rely on a node, so that another one may be stopped.
+
+use crate::raft::core::Raft;
+
+/// A node that has caught up stays ready until it lacks this many committed entries.
+const BEHIND_ENTRIES_MAX: u64 = 1_000;
+
+#[derive(Default)]
+pub struct Readiness {
+    /// The entry with which this node drew level with the leader, if it has done so.
+    caught_up_at: Option<u64>,
+}
+
+impl Readiness {
+    /// Look at the node's progress. `applied` is the last entry in its lock table.
+    pub(super) fn update(&mut self, raft: &Raft, applied: u64) {
+        self.caught_up_at = match (raft.leader_commit, self.caught_up_at) {
+            _ if raft.is_leader() => Some(0),
+            (None, known) => known,
+            (Some(commit), Some(known)) => {
+                (commit.saturating_sub(raft.stable_index()) <= BEHIND_ENTRIES_MAX).then_some(known)
+            }
+            (Some(commit), None) => {
+                let is_level = applied >= commit && raft.log.term(applied) == Some(raft.term);
+                (is_level && raft.history.at(applied).slot_of(raft.node_id).is_some()).then_some(applied)
+            }
+        };
+    }
+
+    /// Return why the node doesn't yet count towards a majority.
+    pub fn why_not(&self, raft: &Raft) -> Option<String> {
+        if !raft.is_voter() {
+            return Some(format!(
+                "this node is joining the cluster, and has no vote until it has caught up and the node that it \
+                 replaces has been silent for {} s",
+                raft.timing.replace_ns as f64 / 1e9
+            ));
+        }
+        let is_behind = self.caught_up_at.is_none_or(|index| raft.stable_index() < index);
+        is_behind.then(|| "this node is catching up with the leader".into())
+    }
+}

@@ -1,0 +1,120 @@
+//! A node's lock table, together with its log position. Only log entries may change it.
+
+use ticketing_table::batch::Batch;
+use ticketing_table::image;
+use ticketing_table::table::{Table, SHARING_VERSION, TABLE_VERSION};
+
+use super::entries::Noop;
+use crate::dispatcher::Limits;
+use crate::fields::Fields;
+use crate::formats_gen::{CHECKSUM_BYTES, REPLICA_HEAD_BYTES};
+use crate::raft::messages::{Entry, BATCH, NOOP};
+
+/// Cluster time must stay below this value, so that deadlines can be serialised.
+const STAMP_END: u64 = 1 << 63;
+
+pub type Checksum = [u8; CHECKSUM_BYTES];
+
+pub struct Replica {
+    pub table: Table,
+    pub index: u64,
+    pub term: u64,
+    /// The last applied entry's cluster time, which serves as the lock table's clock.
+    pub stamp: u64,
+    /// A running checksum of the replies to all entries so far.
+    pub checksum: Checksum,
+    batch: Batch,
+}
+
+impl Default for Replica {
+    fn default() -> Self {
+        let table = Table::new(0, Limits::default().of_table());
+        Replica { table, index: 0, term: 0, stamp: 0, checksum: Checksum::default(), batch: Batch::default() }
+    }
+}
+
+impl Replica {
+    /// Apply the next entry, whose payload must be in memory. The replies, refusals and events stay in the
+    /// table until `forget_results` is called. An error leaves the replica unchanged.
+    pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
+        let Entry { index, term, stamp, .. } = *entry;
+        if self.index.checked_add(1) != Some(index) {
+            return Err(format!("entry {index} doesn't follow {}", self.index));
+        }
+        if stamp >= STAMP_END {
+            return Err(format!("the time of entry {index} must be less than {STAMP_END} ns (got {stamp})"));
+        }
+        match entry.kind {
+            BATCH => self.apply_batch(entry)?,
+            NOOP => self.begin_term(entry)?,
+            _ => {}
+        }
+        (self.index, self.term, self.stamp) = (index, term, stamp);
+        Ok(())
+    }
+
+    fn apply_batch(&mut self, entry: &Entry) -> Result<(), String> {
+        let Replica { table, batch, .. } = self;
+        let is_known = |number| table.connections.contains_key(&number);
+        batch.read(entry.payload.bytes(), table.version >= SHARING_VERSION, is_known)?;
+        table.apply(batch, entry.term, entry.stamp);
+        let mut sum = blake2b_simd::Params::new().hash_length(CHECKSUM_BYTES).to_state();
+        sum.update(&self.checksum).update(&entry.index.to_be_bytes());
+        table.effects(|part| _ = sum.update(part));
+        self.checksum.copy_from_slice(sum.finalize().as_bytes());
+        Ok(())
+    }
+
+    fn begin_term(&mut self, entry: &Entry) -> Result<(), String> {
+        let Noop { table_version, failover_grace_ms, limits, token_floor } = Noop::decode(entry.payload.bytes())?;
+        if table_version > TABLE_VERSION {
+            let index = entry.index;
+            return Err(format!("entry {index} needs table version {table_version}, this server has {TABLE_VERSION}"));
+        }
+        if entry.term <= self.table.term {
+            return Err(format!("term {} after term {}", entry.term, self.table.term));
+        }
+        self.table.begin_term(
+            entry.term,
+            table_version,
+            limits.of_table(),
+            failover_grace_ms,
+            token_floor,
+            entry.stamp,
+        );
+        Ok(())
+    }
+
+    pub fn forget_results(&mut self) {
+        self.table.forget_replies();
+        self.table.refused.clear();
+        self.table.counts.events.clear();
+    }
+
+    /// Apply the next entry, for whose results no client is waiting.
+    pub fn replay(&mut self, entry: &Entry) -> Result<(), String> {
+        self.apply(entry).map(|()| self.forget_results())
+    }
+
+    /// Return an estimate of how long `dump` takes. `SnapshotPolicy::copy_cost` has the same unit.
+    pub fn copy_cost(&self) -> usize {
+        let table = &self.table;
+        (table.keys.len() + table.sharing.tickets) / 5 + table.waiters.len() + table.connections.len()
+    }
+
+    /// Serialise the whole state. Replicas in the same state produce identical bytes.
+    pub fn dump(&self) -> Vec<u8> {
+        let numbers = [self.index, self.term, self.stamp].map(u64::to_be_bytes);
+        let mut dumped = image::dump(&self.table);
+        dumped.splice(..0, [numbers.as_flattened(), &self.checksum].concat());
+        dumped
+    }
+
+    pub fn load(dumped: &[u8]) -> Result<Self, String> {
+        let mut fields = Fields(dumped);
+        let mut head = || Some((fields.u64()?, fields.u64()?, fields.u64()?, fields.array()?));
+        let too_short = || format!("an image must have at least {REPLICA_HEAD_BYTES} bytes (got {})", dumped.len());
+        let (index, term, stamp, checksum) = head().ok_or_else(too_short)?;
+        Ok(Replica { table: image::load(fields.0)?, index, term, stamp, checksum, batch: Batch::default() })
+    }
+}

@@ -1,0 +1,428 @@
+//! Handles client requests on a node, either adding them to the log or rejecting them.
+//!
+//! A connection is **served** if its requests go into the log, which they do if this node was the leader
+//! when it sent the welcome. Such a connection is closed when the node loses leadership.
+
+use std::mem::take;
+
+use ring::digest::{digest, SHA256};
+use ticketing_table::batch::{self, Batch};
+use ticketing_table::constants_gen::*;
+use ticketing_table::slab::NONE;
+use ticketing_table::table::{Table, SHARING_VERSION};
+use ticketing_table::wire::{self, Command};
+
+use super::leadership::{LeaderInfo, Leadership, ALONE, NOBODY, UNKNOWN_SLOT};
+use super::membership::cluster_id;
+use super::redirects::{Redirects, RETURNING_NS};
+use super::replica::Replica;
+use super::turn_queue::{TurnQueue, TurnRun};
+use super::values::NodeSettings;
+use crate::dispatcher::{Connection, Dispatcher, LastFrame, Limits, Mode, Secret, PART_BYTES};
+use crate::fields::hex;
+use crate::frames::{self, Authority, Refusal};
+use crate::log::{Level, Log, Value};
+use crate::raft::messages::Entry;
+use crate::SECOND;
+
+pub const DISK_FULL: &str = "the disk is full";
+pub const LOG_GONE: &str = "the data directory is gone";
+const NOT_LEADING: &str = "this node does not lead; nothing was done";
+const UPGRADE_PENDING: &str =
+    "limits and inspect need every node of the cluster to be upgraded and connected; nothing was done";
+/// A client with this many requests under way isn't read from.
+const UNDER_WAY_MAX: usize = 128;
+/// The most bytes to read from a client at a time.
+const LOG_PART_BYTES: usize = 8192;
+/// The same limit while the queue is half full. Only clients with nothing under way are then read from.
+const QUIET_PART_BYTES: usize = 1024;
+
+/// The `Mode` of a node's dispatcher. It never calls the node, and only reads its `Leadership`.
+pub struct Serving {
+    pub redirects: Redirects,
+    /// Why the log last had no room for more entries.
+    pub full_cause: String,
+    pub(super) replica: Replica,
+    pub(super) queue: TurnQueue,
+    /// The term in which this node is the leader, or 0.
+    pub(super) leading_term: u64,
+    /// The table version of the term in which queued requests will be logged.
+    pub(super) term_version: u8,
+    pub(super) is_handing_over: bool,
+    /// The connections that the last entry has answered.
+    pub(super) answered: Vec<u64>,
+    is_alone: bool,
+    is_disk_full: bool,
+    /// Whether `check_held_keys` last found more held keys than their limit allows.
+    is_overfull: bool,
+    leader_slot: u8,
+    /// On a follower, the table version of the leader's term if it is known.
+    leaders_version: Option<u8>,
+    has_advertised_id: bool,
+    /// The slot and term of the last leader in the log.
+    last_logged_leader: (u8, u64),
+    cluster_time_ns: u64,
+    /// The number of the last look for unread connections, and when the next is due.
+    look: (u32, u64),
+    /// Only reused.
+    batch: Batch,
+}
+
+impl Serving {
+    /// Whether the driver may read from clients.
+    pub fn reads_clients(&self) -> bool {
+        !self.is_handing_over && !self.queue.is_full()
+    }
+
+    /// Refuse sets with new keys for as long as too many keys are held. The table grants a waiting set even
+    /// at its limit, so the driver calls this method regularly if memory is limited.
+    pub fn check_held_keys(&mut self) {
+        let Replica { table, term, .. } = &self.replica;
+        let is_up_to_date = self.leading_term > 0 && self.leading_term == *term;
+        self.is_overfull = is_up_to_date && table.held_keys as u64 > table.limits.held_keys();
+    }
+
+    fn refuses_all(&self) -> bool {
+        self.is_disk_full && self.is_alone
+    }
+
+    fn queue_command<S>(&mut self, connection: &Connection<S>, kind: u8, body: Vec<u8>) {
+        self.queue.add(TurnRun { number: connection.number, client: client_of(connection), kind, body, requests: 1 });
+    }
+}
+
+fn client_of<S>(connection: &Connection<S>) -> u64 {
+    connection.identity.as_ref().map_or(0, |identity| identity.client)
+}
+
+impl Mode for Serving {
+    fn table(&self) -> &Table {
+        &self.replica.table
+    }
+
+    fn table_time(&self, _: u64) -> u64 {
+        self.cluster_time_ns
+    }
+
+    fn part_bytes<S>(&self, connection: &Connection<S>) -> usize {
+        match connection.identity.as_ref().map(|identity| self.queue.under_way(identity.client)) {
+            _ if connection.is_closing() => PART_BYTES,
+            _ if !self.reads_clients() => 0,
+            None => PART_BYTES,
+            Some(0) if self.queue.is_half_full() => QUIET_PART_BYTES,
+            Some(under_way) if under_way >= UNDER_WAY_MAX || self.queue.is_half_full() => 0,
+            Some(_) => LOG_PART_BYTES,
+        }
+    }
+
+    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, now: u64) {
+        let Dispatcher { mode: serving, authority, log, .. } = dispatcher;
+        let connection = &mut dispatcher.connections[slot];
+        connection.served.reported_leader = serving.leader_slot;
+        connection.served.serves = matches!(authority.role, ROLE_STANDALONE | ROLE_LEADER);
+        let identity = connection.identity.as_ref().expect("a welcomed client");
+        if connection.served.serves {
+            let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
+            let mut body = [&identity.client.to_be_bytes()[..], &[0]].concat();
+            if serving.term_version >= SHARING_VERSION && !(label.is_empty() && prefix.is_empty()) {
+                body.extend([&[label.len() as u8], label, &[prefix.len() as u8], prefix].concat());
+            }
+            serving.queue_command(connection, batch::CONNECT, body);
+        }
+        serving.redirects.leader_welcomes += u64::from(authority.role == ROLE_LEADER);
+        if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now) {
+            let text = format!(
+                "a client has come back for {} s, so it probably can't reach the leader; check the leader's firewall \
+                 and --advertise address, or choose another leader with ticketing-admin transfer",
+                RETURNING_NS / SECOND
+            );
+            let fields = || [vec![("leader", Value::Text(authority.leader.clone()))], connection.fields()].concat();
+            log.limited(now, Level::Warning, "client_returns", &text, fields);
+        }
+    }
+
+    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, data: &[u8], now: u64) {
+        let (connection, batch) = (&mut dispatcher.connections[slot], &mut dispatcher.mode.batch);
+        let (number, before, may_share) = (connection.number, connection.out.len(), connection.may_share());
+        batch.clear();
+        let is_valid = batch.feed(number, may_share, data, &mut connection.rest, &mut connection.out);
+        if !batch.commands.is_empty() {
+            let (client, body, requests) = (client_of(connection), batch.data.clone(), batch.commands.len());
+            dispatcher.queue_requests(slot, TurnRun { number, client, kind: batch::FRAMES, body, requests }, now);
+        } else if connection.out.len() > before {
+            // A client that only pings is idle, and needs no large buffer.
+            connection.out.shrink_to_fit();
+        }
+        if dispatcher.connections[slot].out.len() > before {
+            dispatcher.announce(slot);
+        }
+        if !is_valid {
+            dispatcher.refuse(slot, frames::explain(&dispatcher.connections[slot].rest, may_share), now);
+        }
+    }
+
+    fn disconnected<S>(&mut self, connection: &Connection<S>) {
+        if connection.served.serves {
+            self.queue_command(connection, batch::DETACH, Vec::new());
+        }
+    }
+
+    fn force_release(&mut self, key: &[u8], token: u64) -> bool {
+        let is_possible = self.leading_term > 0 && !self.is_disk_full;
+        if is_possible {
+            let body = [&token.to_be_bytes(), key].concat();
+            self.queue.add(TurnRun { number: 0, client: 0, kind: batch::FORCED, body, requests: 1 });
+        }
+        is_possible
+    }
+
+    fn ignores_prefixes(&self) -> bool {
+        let version =
+            if self.leading_term > 0 || self.is_alone { Some(self.term_version) } else { self.leaders_version };
+        version.is_some_and(|version| version < SHARING_VERSION)
+    }
+
+    fn is_owed_replies<S>(&self, connection: &Connection<S>) -> bool {
+        connection.served.serves && !connection.served.is_detached && !self.refuses_all()
+    }
+}
+
+impl<S> Dispatcher<S, Serving> {
+    /// Start without clients. Call `update_leader` before the first one connects.
+    pub(super) fn of_node(
+        settings: &NodeSettings,
+        replica: Replica,
+        limits: Limits,
+        secrets: Vec<Secret>,
+        log: Log,
+    ) -> Self {
+        let serving = Serving {
+            redirects: Redirects::default(),
+            full_cause: DISK_FULL.into(),
+            cluster_time_ns: replica.stamp,
+            replica,
+            queue: TurnQueue::default(),
+            leading_term: 0,
+            term_version: settings.table_version,
+            is_handing_over: false,
+            answered: Vec::new(),
+            is_alone: settings.is_durable_alone,
+            is_disk_full: false,
+            is_overfull: false,
+            leader_slot: UNKNOWN_SLOT,
+            leaders_version: None,
+            has_advertised_id: false,
+            last_logged_leader: (UNKNOWN_SLOT, 0),
+            look: (0, 0),
+            batch: Batch::default(),
+        };
+        let in_cluster =
+            Authority { mode: MODE_CLUSTER, slot: settings.slot, role: ROLE_UNKNOWN, ..Authority::STANDALONE };
+        let authority = if settings.is_durable_alone { Authority::STANDALONE } else { in_cluster };
+        Dispatcher::with_mode(serving, authority, limits, secrets, log)
+    }
+
+    /// Return the slot of the connection with this number, if it still exists.
+    pub(super) fn slot_of(&self, number: u64) -> Option<u32> {
+        self.connections.get(number as u32).filter(|connection| connection.number == number).map(|_| number as u32)
+    }
+
+    // Input
+
+    fn queue_requests(&mut self, slot: u32, mut run: TurnRun, now: u64) {
+        let serves = self.connections[slot].served.serves;
+        if serves && self.mode.term_version < SHARING_VERSION {
+            // Old nodes couldn't read these from the log.
+            let refused = run.take_refused(|command, _| wire::is_sharing_op(command.op));
+            self.answer_with_error(slot, ERROR_UPGRADE_PENDING, UPGRADE_PENDING, refused);
+        }
+        if serves && self.mode.is_overfull {
+            self.refuse_new_keys(slot, &mut run, now);
+        }
+        if !serves || self.mode.refuses_all() {
+            self.refuse_requests(slot, &run);
+        } else if run.requests > 0 {
+            self.mode.queue.add(run);
+        }
+    }
+
+    /// Answer the sets that would add a key to the table. A resent request names no new key, so it passes.
+    fn refuse_new_keys(&mut self, slot: u32, run: &mut TurnRun, now: u64) {
+        self.mode.check_held_keys();
+        let (connection, table) = (&mut self.connections[slot], &self.mode.replica.table);
+        let prefix = connection.identity.as_ref().map_or(&[][..], |identity| identity.prefix());
+        let adds_key = |command: &Command, body: &[u8]| {
+            // The reply must not reveal whether another team's key is in use.
+            command.op == wire::ACQUIRE_SET
+                && command.keys(body).all(|key| key.starts_with(prefix))
+                && command.keys(body).any(|key| table.keys.find(key) == NONE)
+        };
+        let refused = if self.mode.is_overfull { run.take_refused(adds_key) } else { Vec::new() };
+        refused.iter().for_each(|&request_id| wire::reply(&mut connection.out, wire::OVERLOADED, request_id, &[]));
+        if !refused.is_empty() {
+            self.log_limit("held_keys", table.limits.held_keys(), now);
+        }
+    }
+
+    fn refuse_requests(&mut self, slot: u32, run: &TurnRun) {
+        let text =
+            if self.mode.is_alone { format!("{}; nothing was done", self.mode.full_cause) } else { NOT_LEADING.into() };
+        self.answer_with_error(slot, ERROR_NOT_SERVING, &text, run.commands().map(|(command, _)| command.request_id));
+    }
+
+    fn answer_with_error(&mut self, slot: u32, code: u8, text: &str, request_ids: impl IntoIterator<Item = u64>) {
+        for request_id in request_ids {
+            *self.counters.errors.entry(code).or_default() += 1;
+            self.send(slot, &Refusal { request_id, ..Refusal::new(code, text) }.frame());
+        }
+    }
+
+    // Called by the node
+
+    /// Record whether the log has no room, and why. If so, a single server refuses requests, including
+    /// those in `unsynced`, which were proposed but will never reach the disk.
+    pub(super) fn set_full(&mut self, is_full: bool, cause: &str, unsynced: Vec<TurnRun>) {
+        (self.mode.is_disk_full, self.mode.full_cause) = (is_full, cause.into());
+        if !self.mode.refuses_all() {
+            return;
+        }
+        self.mode.queue.applied(&unsynced);
+        for run in unsynced.into_iter().chain(self.mode.queue.clear()) {
+            match self.slot_of(run.number) {
+                _ if run.kind != batch::FRAMES => self.mode.queue.add(run),
+                Some(slot) if !self.connections[slot].has_said_all() => self.refuse_requests(slot, &run),
+                _ => {}
+            }
+        }
+    }
+
+    /// Apply an entry that came from the queue, and pass its replies to the clients.
+    pub(super) fn apply(&mut self, entry: &Entry, runs: &[TurnRun], now: u64) -> Result<(), String> {
+        self.mode.replica.apply(entry)?;
+        self.mode.queue.applied(runs);
+        let mut answered = take(&mut self.mode.answered);
+        answered.clear();
+        self.deliver_replies(|connection| {
+            connection.served.unanswered_at = None;
+            answered.push(connection.number);
+        });
+        self.mode.answered = answered;
+        for run in runs.iter().filter(|run| run.kind == batch::DETACH) {
+            if let Some(slot) = self.slot_of(run.number) {
+                self.connections[slot].served.is_detached = true;
+            }
+        }
+        let table = &mut self.mode.replica.table;
+        let (refused, events) = (take(&mut table.refused), take(&mut table.counts.events));
+        self.mode.replica.forget_results();
+        for (number, frame) in refused {
+            if let Some(slot) = self.slot_of(number) {
+                self.refuse(slot, Refusal::of_frame(&frame), now);
+            }
+        }
+        events.into_iter().for_each(|event| self.log_table_event(event, now));
+        Ok(())
+    }
+
+    /// Complete the turn's output, and return when the next connection's timer is due, or `NEVER`.
+    pub(super) fn finish_outputs(&mut self, now: u64, cluster_time_ns: u64) -> u64 {
+        self.mode.cluster_time_ns = cluster_time_ns;
+        if now >= self.mode.look.1 {
+            self.send_signs_of_life(now);
+        }
+        self.finish_endings(now);
+        self.next_timer_ns()
+    }
+
+    /// Tell clients whose pings are stuck behind their own requests that this node is alive.
+    fn send_signs_of_life(&mut self, now: u64) {
+        let (before, _) = self.mode.look;
+        self.mode.look = (before.wrapping_add(1), now + self.limits.keepalive_s * SECOND / 2);
+        for client in self.mode.queue.clients() {
+            let Some(&slot) = self.clients.get(&client).filter(|&&slot| self.part_bytes(slot) == 0) else { continue };
+            let served = &mut self.connections[slot].served;
+            if served.serves && served.unanswered_at.replace(self.mode.look.0) == Some(before) {
+                self.send(slot, &frames::sign_of_life());
+            }
+        }
+    }
+
+    // The leader
+
+    /// Notify clients if the leader has changed, and stop serving if this node has lost.
+    pub(super) fn update_leader(&mut self, leadership: &Leadership, now: u64) {
+        let leader = if self.mode.is_alone { ALONE } else { leadership.leader_at(now) };
+        let known =
+            LeaderInfo { role: self.authority.role, slot: self.mode.leader_slot, address: &self.authority.leader };
+        let (has_changed, cluster_id) = (leader != known, cluster_id(leadership.raft));
+        if has_changed || (!self.mode.has_advertised_id && !cluster_id.is_empty()) {
+            self.advertise(leader, cluster_id, now);
+        }
+        let follows = leader.role == ROLE_FOLLOWER;
+        self.mode.leaders_version = follows.then(|| leadership.leaders_version(&self.mode.replica)).flatten();
+        if self.mode.leading_term > 0 && !leadership.leads_in(self.mode.leading_term) {
+            self.end_term(now);
+        }
+        if has_changed {
+            self.announce_leader();
+            self.log_leader(leadership.raft.term, now);
+        }
+    }
+
+    fn log_leader(&mut self, term: u64, now: u64) {
+        let current = (self.mode.leader_slot, term);
+        let (level, event) = match current {
+            (UNKNOWN_SLOT, _) => (Level::Warning, "leader_lost"),
+            _ if std::mem::replace(&mut self.mode.last_logged_leader, current) == current => {
+                (Level::Info, "leader_heard")
+            }
+            _ => (Level::Info, "leader_changed"),
+        };
+        let (slot, term) = self.mode.last_logged_leader;
+        self.log.limited(now, level, event, "", || vec![("slot", Value::plain(slot)), ("term", Value::plain(term))]);
+    }
+
+    /// Set what new clients are told about the leader and the cluster.
+    fn advertise(&mut self, leader: LeaderInfo, cluster_id: &[u8], now: u64) {
+        let mut fingerprint = [0; FINGERPRINT_BYTES];
+        if !self.mode.is_alone && !cluster_id.is_empty() {
+            fingerprint.copy_from_slice(digest(&SHA256, &[FINGERPRINT_CONTEXT, cluster_id].concat()).as_ref());
+            if fingerprint != self.authority.fingerprint {
+                self.log.limited(now, Level::Info, "in_cluster", "", || {
+                    vec![("fingerprint", Value::text(&hex(&fingerprint)))]
+                });
+            }
+        }
+        self.mode.redirects.forget_visits();
+        (self.mode.leader_slot, self.mode.has_advertised_id) = (leader.slot, !cluster_id.is_empty());
+        self.authority = Authority { role: leader.role, fingerprint, leader: leader.address.into(), ..self.authority };
+    }
+
+    /// Name the leader to the clients that aren't served and haven't been told yet.
+    fn announce_leader(&mut self) {
+        let (leader_slot, frame) = (self.mode.leader_slot, frames::leader(&self.authority.leader));
+        for slot in self.client_slots() {
+            let served = &mut self.connections[slot].served;
+            if !served.serves && ![NOBODY.slot, served.reported_leader].contains(&leader_slot) {
+                served.reported_leader = leader_slot;
+                self.send(slot, &frame);
+            }
+        }
+    }
+
+    /// Stop serving clients after losing leadership, and close the connections that were served.
+    fn end_term(&mut self, now: u64) {
+        (self.mode.leading_term, self.mode.queue) = (0, TurnQueue::default());
+        let frame = frames::leader(&self.authority.leader);
+        let welcomed = self.connections.iter().filter(|(_, connection)| connection.identity.is_some());
+        for slot in welcomed.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            let connection = &mut self.connections[slot];
+            connection.served.reported_leader = self.mode.leader_slot;
+            if take(&mut connection.served.serves) {
+                self.end(slot, "leader_changed", LastFrame::Bytes(frame.clone()), now);
+            } else if !connection.is_closing() {
+                self.send(slot, &frame);
+            }
+        }
+    }
+}

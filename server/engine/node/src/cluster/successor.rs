@@ -1,0 +1,120 @@
+//! Decides which of two clusters stops when their nodes meet, as they do after a recovery.
+
+use ticketing_table::counts::Answer;
+use ticketing_table::table::Table;
+
+use super::replica::Replica;
+use super::snapshot_file;
+use super::values::Stop;
+use crate::fields::hex;
+use crate::formats_gen::{CLUSTER_ID_BYTES, REPLACED_FILE};
+use crate::peers::messages::PeerHello;
+use crate::raft::core::Raft;
+use crate::raft::succession::Succession;
+use crate::storage::replaced::read_replaced;
+use crate::storage::stop_files::StopFile;
+use crate::storage::store::Opened;
+
+/// Return the clusters that a directory's cluster has replaced. The inner error says why the snapshot or
+/// the log is invalid.
+pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Succession, String>> {
+    let Opened { store, restored, snapshot_file } = opened;
+    let succession = match read_replaced(&**store.directory())? {
+        Some(Ok(succession)) if succession.cluster_id[..] == store.identity.cluster_id => succession,
+        Some(Err(problem)) => {
+            store.notes.push(format!(
+                "{}/{REPLACED_FILE} is damaged ({problem}), so this node can't stop the nodes of the cluster that was \
+                 replaced",
+                store.directory().label()
+            ));
+            Succession::default()
+        }
+        _ => Succession::default(),
+    };
+    let Some(file) = snapshot_file.as_ref().filter(|_| !succession.pending.is_empty()) else {
+        return Ok(Ok(succession));
+    };
+    // The first grant reaches the log before it reaches the file, so a crash may have come between.
+    Ok(snapshot_file::read(file).and_then(|(_, mut replica)| {
+        let (before, last) = (confirmations(&replica.table), restored.entries.last().map_or(0, |entry| entry.index));
+        snapshot_file::replay(&mut replica, store.reader(), last, |_| Ok(()))?;
+        Ok(if confirmations(&replica.table) > before { succession.in_use() } else { succession })
+    }))
+}
+
+/// Count the replies that began a lease or prolonged one.
+fn confirmations(table: &Table) -> u64 {
+    table
+        .counts
+        .results
+        .iter()
+        .map(|answers| answers[Answer::Granted as usize] + answers[Answer::Extended as usize])
+        .sum()
+}
+
+/// Tracks which clusters a node's cluster has replaced, and whether it is in use.
+pub(super) struct Successor {
+    pub succession: Succession,
+    is_stored: bool,
+    confirmations: u64,
+}
+
+impl Successor {
+    /// `table` is the node's lock table before any entry is applied.
+    pub fn new(succession: Succession, table: &Table) -> Self {
+        Successor { is_stored: succession == Succession::default(), succession, confirmations: confirmations(table) }
+    }
+
+    /// Return the record if it must be stored.
+    pub fn take_changed(&mut self) -> Option<Succession> {
+        (!std::mem::replace(&mut self.is_stored, true)).then(|| self.succession.clone())
+    }
+
+    /// Start with a table from a snapshot, whose counts are arbitrary.
+    pub fn count_from(&mut self, table: &Table) {
+        self.confirmations = confirmations(table);
+    }
+
+    /// Check whether the entries applied so far have put the cluster in use.
+    pub fn update(&mut self, raft: &Raft, replica: &Replica) {
+        if self.succession.pending.is_empty() {
+            return;
+        }
+        let has_grown = raft.history.at(replica.index).members.len() > 1;
+        if has_grown || confirmations(&replica.table) > self.confirmations {
+            (self.succession, self.is_stored) = (self.succession.in_use(), false);
+        }
+    }
+
+    /// Take over a peer's record if it is about the cluster `cluster_id` and says more.
+    pub fn learn(&mut self, theirs: &Succession, cluster_id: &[u8]) {
+        let known = &self.succession;
+        let is_news = known.cluster_id != cluster_id || theirs.ousted.len() > known.ousted.len();
+        if theirs.cluster_id == cluster_id && is_news {
+            (self.succession, self.is_stored) = (theirs.clone(), false);
+        }
+    }
+}
+
+/// Return how a node stops after it has met a node of another cluster, or None if it goes on.
+pub(super) fn must_stop(own: &PeerHello, other: &PeerHello) -> Option<Stop> {
+    let ours = own.extras.as_ref()?;
+    let place = format!("slot {} belongs to cluster {}", other.slot, hex(&other.cluster_id));
+    let stop = |file: StopFile| Some(Stop { reason: format!("{place}: {}", file.reason()), file: Some(file) });
+    let lists = |ids: &[[u8; CLUSTER_ID_BYTES]], hello: &PeerHello| ids.iter().any(|id| id[..] == hello.cluster_id);
+    let is_alone = ours.is_alone == Some(true);
+    // A release without the extras knows nothing of successors, and never stops for one.
+    match &other.extras {
+        Some(theirs) if lists(&theirs.succession.ousted, own) => stop(StopFile::Replaced),
+        Some(_) if lists(&ours.succession.ousted, other) => None,
+        Some(_) if is_alone && lists(&ours.succession.pending, other) => stop(StopFile::GaveWay),
+        Some(theirs) if theirs.is_alone == Some(true) && lists(&theirs.succession.pending, own) => None,
+        _ => is_alone.then(|| {
+            Stop::from(format!(
+                "{place}, but this node is the only member of another cluster, so both would grant the same locks. If \
+                 that cluster has a leader, move only this node's data directory away, so that it joins. Otherwise, \
+                 stop the other nodes, move their directories away, keep this one, and start this node first"
+            ))
+        }),
+    }
+}

@@ -1,0 +1,212 @@
+//! The queue of requests that have not been added to the log yet. It gives all clients fair access.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use ticketing_table::batch::{FRAMES, RUN_BYTES};
+use ticketing_table::table::Table;
+use ticketing_table::wire::{self, Command, Frame};
+
+use super::entries::{BYTES_MAX, REQUESTS_MAX, SHARE_MAX, WORK_MAX};
+
+/// Consecutive commands from one connection, in the form that a `BATCH` has.
+pub struct TurnRun {
+    pub number: u64,
+    pub client: u64,
+    pub kind: u8,
+    pub body: Vec<u8>,
+    pub requests: usize,
+}
+
+impl TurnRun {
+    fn size(&self) -> usize {
+        RUN_BYTES + self.body.len()
+    }
+
+    /// Return the requests in a run of `FRAMES`, each with its place in `body`.
+    pub fn commands(&self) -> impl Iterator<Item = (Command, std::ops::Range<usize>)> + '_ {
+        let mut at = 0;
+        std::iter::from_fn(move || loop {
+            match wire::frame(&self.body, at, self.body.len(), true) {
+                Frame::Request(command, length) => {
+                    at += length;
+                    return Some((command, at - length..at));
+                }
+                Frame::Ping(_) => at += wire::PING_FRAME,
+                Frame::Incomplete | Frame::Invalid => return None,
+            }
+        })
+    }
+
+    /// Remove the requests that `is_refused` chooses from a run of `FRAMES`, and return their ids.
+    pub fn take_refused(&mut self, is_refused: impl Fn(&Command, &[u8]) -> bool) -> Vec<u64> {
+        let (refused, kept): (Vec<_>, Vec<_>) =
+            self.commands().partition(|(command, _)| is_refused(command, &self.body));
+        self.requests = kept.len();
+        self.body = kept.into_iter().flat_map(|(_, place)| &self.body[place]).copied().collect();
+        refused.into_iter().map(|(command, _)| command.request_id).collect()
+    }
+
+    /// Keep the first `requests`, which must be fewer than all, and return the others.
+    fn cut(&mut self, requests: usize) -> TurnRun {
+        let (_, last) = self.commands().nth(requests - 1).expect("more requests");
+        let rest = TurnRun { body: self.body.split_off(last.end), requests: self.requests - requests, ..*self };
+        self.requests = requests;
+        rest
+    }
+}
+
+/// Return the payload of a `BATCH` entry.
+pub fn encode(runs: &[TurnRun]) -> Vec<u8> {
+    let mut payload = Vec::with_capacity(runs.iter().map(TurnRun::size).sum());
+    for run in runs {
+        payload.extend(run.number.to_be_bytes());
+        payload.push(run.kind);
+        payload.extend((run.body.len() as u32).to_be_bytes());
+        payload.extend_from_slice(&run.body);
+    }
+    payload
+}
+
+#[derive(Default)]
+pub struct TurnQueue {
+    pub requests: usize,
+    pub size: usize,
+    runs: VecDeque<TurnRun>,
+    /// The number of each client's requests that have not been applied yet, from all its connections.
+    under_way: HashMap<u64, usize>,
+    /// The clients that used up their quota in entries that are not applied yet, with their requests there.
+    busy: HashMap<u64, usize>,
+    /// Only reused.
+    commands: Vec<Command>,
+}
+
+impl TurnQueue {
+    pub fn is_full(&self) -> bool {
+        self.requests >= REQUESTS_MAX || self.size >= BYTES_MAX
+    }
+
+    pub fn is_half_full(&self) -> bool {
+        self.requests >= REQUESTS_MAX / 2 || self.size >= BYTES_MAX / 2
+    }
+
+    pub fn has_only_busy_clients(&self) -> bool {
+        !self.busy.is_empty() && self.runs.iter().all(|run| self.busy.contains_key(&run.client))
+    }
+
+    pub fn add(&mut self, run: TurnRun) {
+        *self.under_way.entry(run.client).or_default() += run.requests;
+        self.requests += run.requests;
+        self.size += run.size();
+        self.runs.push_back(run);
+    }
+
+    /// Empty the queue, and return its runs.
+    pub fn clear(&mut self) -> Vec<TurnRun> {
+        let runs = self.take_all();
+        self.applied(&runs);
+        runs
+    }
+
+    fn take_all(&mut self) -> Vec<TurnRun> {
+        (self.requests, self.size) = (0, 0);
+        self.runs.drain(..).collect()
+    }
+
+    pub fn under_way(&self, client: u64) -> usize {
+        self.under_way.get(&client).copied().unwrap_or(0)
+    }
+
+    /// Return the clients that have requests under way, in ascending order.
+    pub fn clients(&self) -> Vec<u64> {
+        let mut clients: Vec<u64> = self.under_way.keys().copied().collect();
+        clients.sort_unstable();
+        clients
+    }
+
+    /// Reduce the clients' counts after runs are applied or dropped.
+    pub fn applied(&mut self, runs: &[TurnRun]) {
+        for run in runs {
+            for counts in [&mut self.under_way, &mut self.busy] {
+                match counts.get_mut(&run.client) {
+                    Some(count) if *count > run.requests => *count -= run.requests,
+                    Some(_) => _ = counts.remove(&run.client),
+                    None => {}
+                }
+            }
+        }
+    }
+
+    /// Return how many of a run's requests fit into `room`, and their cost. The last one may exceed it.
+    fn fit_to_budget(commands: &mut Vec<Command>, table: &Table, run: &TurnRun, room: usize) -> (usize, usize) {
+        if run.kind != FRAMES {
+            return (1, 1);
+        }
+        commands.clear();
+        wire::read_frames(&run.body, 0, run.body.len(), true, commands);
+        table.fit_to_budget(run.client, commands, &run.body, room)
+    }
+
+    /// Dequeue the requests for the next entry, and return them with their total cost. Each client first
+    /// gets its quota of the work budget, and the rest goes to the oldest requests.
+    pub fn take(&mut self, table: &Table) -> (Vec<TurnRun>, usize) {
+        if self.requests < SHARE_MAX && self.size < BYTES_MAX {
+            let cost = |run| Self::fit_to_budget(&mut self.commands, table, run, SHARE_MAX).1;
+            let work = self.runs.iter().map(cost).sum();
+            if work < SHARE_MAX {
+                return (self.take_all(), work);
+            }
+        }
+        let mut entry = Taken::default();
+        let (spent, late) = self.take_shares(table, SHARE_MAX, &mut entry);
+        if !late.is_empty() {
+            // The sort is stable, so each client's requests stay in order.
+            self.runs.make_contiguous().sort_by_key(|run| late.contains(&run.client));
+        }
+        self.take_shares(table, WORK_MAX, &mut entry);
+        for run in &entry.runs {
+            self.requests -= run.requests;
+            if entry.work >= SHARE_MAX && spent.get(&run.client).is_some_and(|&spent| spent >= SHARE_MAX) {
+                *self.busy.entry(run.client).or_default() += run.requests;
+            }
+        }
+        self.size -= entry.size;
+        (entry.runs, entry.work)
+    }
+
+    /// Add up to `share` of work from each client to `entry`. Return what each has spent, and the clients
+    /// that had more.
+    fn take_shares(&mut self, table: &Table, share: usize, entry: &mut Taken) -> (HashMap<u64, usize>, HashSet<u64>) {
+        let (mut room, mut spent, mut late) = (WORK_MAX.saturating_sub(entry.work), HashMap::new(), Vec::new());
+        while room > 0 && entry.size < BYTES_MAX {
+            let Some(mut run) = self.runs.pop_front() else { break };
+            let spent = spent.entry(run.client).or_default();
+            let mine = share.saturating_sub(*spent);
+            if mine == 0 {
+                late.push(run);
+                continue;
+            }
+            let (count, cost) = Self::fit_to_budget(&mut self.commands, table, &run, mine.min(room));
+            // One request can cost more than the whole budget, and must leave room for other clients.
+            room = room.saturating_sub(cost.min(mine));
+            entry.work += cost;
+            *spent += cost;
+            if count < run.requests {
+                late.push(run.cut(count));
+                self.size += RUN_BYTES;
+                *spent = share;
+            }
+            entry.size += run.size();
+            entry.runs.push(run);
+        }
+        let clients = late.iter().map(|run| run.client).collect();
+        late.into_iter().rev().for_each(|run| self.runs.push_front(run));
+        (spent, clients)
+    }
+}
+
+#[derive(Default)]
+struct Taken {
+    runs: Vec<TurnRun>,
+    work: usize,
+    size: usize,
+}

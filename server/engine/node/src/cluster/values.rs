@@ -1,0 +1,129 @@
+//! Value types for a node's settings and effects.
+
+use std::sync::Arc;
+
+use crate::peers::messages::Found;
+use crate::raft::messages::{Message, Snapshot};
+use crate::raft::saves::Save;
+use crate::raft::succession::Succession;
+use crate::raft::timing::{Timing, Windows};
+use crate::storage::stop_files::StopFile;
+
+/// The contents of a snapshot file.
+pub type File = Arc<Vec<u8>>;
+
+/// This node's identity, and the addresses of all nodes in the cluster.
+#[derive(Clone)]
+pub struct NodeSettings {
+    pub slot: u8,
+    pub node_id: u64,
+    /// The id of the cluster that this node belongs to or has been in contact with, or nothing.
+    pub cluster_id: Vec<u8>,
+    /// Whether this is a standalone durable server, which is a cluster of one node.
+    pub is_durable_alone: bool,
+    /// The address at which clients reach each slot.
+    pub addresses: Vec<Vec<u8>>,
+    pub failover_grace_ms: u64,
+    /// The highest table version that this node supports. Tests lower it to imitate an old node.
+    pub table_version: u8,
+    /// How long a cluster grants nothing if it is founded with this node.
+    pub restart_grace_ms: u64,
+    pub succession: Succession,
+    pub timing: Timing,
+    pub windows: Windows,
+    pub policy: SnapshotPolicy,
+}
+
+impl NodeSettings {
+    pub fn slots(&self) -> usize {
+        self.addresses.len()
+    }
+}
+
+/// Controls when snapshots are taken and how much of the log is retained. See `cluster/values.py`.
+#[derive(Clone, Copy)]
+pub struct SnapshotPolicy {
+    pub entries: usize,
+    pub bytes: usize,
+    pub files: usize,
+    /// A table whose `Replica::copy_cost` is higher, or any table if this is None, is rebuilt from the log.
+    pub copy_cost: Option<usize>,
+    pub trailing: u64,
+    pub trailing_bytes: usize,
+    pub bytes_max: usize,
+    /// How much of the applied entries' payloads stays in memory, for followers that lag a little.
+    pub cached_bytes: usize,
+}
+
+impl Default for SnapshotPolicy {
+    fn default() -> Self {
+        SnapshotPolicy {
+            entries: 20_000,
+            bytes: 64 << 20,
+            files: 4,
+            copy_cost: Some(10_000),
+            trailing: 5_000,
+            trailing_bytes: 16 << 20,
+            bytes_max: usize::MAX,
+            cached_bytes: 1 << 20,
+        }
+    }
+}
+
+/// A snapshot that this node has made.
+#[derive(Clone)]
+pub struct Compacted {
+    pub snapshot: Snapshot,
+    pub file: File,
+    /// Once the file is on disk, the log up to this entry can be deleted.
+    pub base_index: u64,
+}
+
+/// A node's decision that its process must exit.
+#[derive(Clone)]
+pub struct Stop {
+    pub reason: String,
+    /// The file that keeps the node from starting again, if any.
+    pub file: Option<StopFile>,
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Self {
+        Stop { reason, file: None }
+    }
+}
+
+impl From<StopFile> for Stop {
+    fn from(file: StopFile) -> Self {
+        Stop { reason: file.reason(), file: Some(file) }
+    }
+}
+
+pub enum Outgoing {
+    Raft(Message),
+    Found(Found),
+}
+
+/// The I/O that a node requests in `end_turn` or `apply`. `effects::Interpreter` performs it in order.
+#[derive(Default)]
+pub struct NodeEffects {
+    pub save: Option<Save>,
+    /// The file of `save`'s snapshot.
+    pub install: Option<File>,
+    pub now: Vec<Outgoing>,
+    /// Messages to send once all saves up to the number `after` are on disk.
+    pub after_sync: Vec<Message>,
+    pub after: u64,
+    /// The first and last entry that must be read from the disk, because their payloads aren't in memory.
+    pub read_entries: Option<(u64, u64)>,
+    /// The entry at which another thread must make a snapshot.
+    pub make_snapshot: Option<u64>,
+    pub compacted: Option<Compacted>,
+    /// The peers whose connections must be closed, each with the reason.
+    pub disconnect: Vec<(u64, &'static str)>,
+    pub stop: Option<Stop>,
+    /// The id of a peer's cluster, to be stored so that this node never founds one of its own.
+    pub met_cluster: Option<Vec<u8>>,
+    /// The new contents of the file `replaced`.
+    pub succession: Option<Succession>,
+}

@@ -1,0 +1,109 @@
+//! Memory mode, in which each turn's requests go straight to the lock table.
+
+use std::mem::take;
+
+use ticketing_table::batch::{self, Batch};
+use ticketing_table::table::Table;
+
+use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
+use crate::frames::{self, Authority, Refusal};
+use crate::log::Log;
+
+/// Takes the place of `PART_BYTES` while a set waits, because one request can then cause much more work.
+const PART_BYTES_OF_SETS: usize = 1024;
+
+pub struct Memory {
+    table: Table,
+    batch: Batch,
+}
+
+impl Mode for Memory {
+    fn table(&self) -> &Table {
+        &self.table
+    }
+
+    fn table_time(&self, now: u64) -> u64 {
+        now
+    }
+
+    fn part_bytes<S>(&self, _: &Connection<S>) -> usize {
+        if self.table.waiting_sets > 0 {
+            PART_BYTES_OF_SETS
+        } else {
+            PART_BYTES
+        }
+    }
+
+    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, _: u64) {
+        let connection = &dispatcher.connections[slot];
+        let identity = connection.identity.as_ref().expect("a welcomed client");
+        let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
+        dispatcher.mode.batch.connect(connection.number, identity.client, label, prefix).expect("a valid run");
+    }
+
+    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, data: &[u8], now: u64) {
+        let (connection, batch) = (&mut dispatcher.connections[slot], &mut dispatcher.mode.batch);
+        let (before, runs, may_share) = (connection.out.len(), batch.runs.len(), connection.may_share());
+        if !batch.feed(connection.number, may_share, data, &mut connection.rest, &mut connection.out) {
+            let refusal = frames::explain(&connection.rest, may_share);
+            dispatcher.refuse(slot, refusal, now);
+        } else if connection.out.len() > before {
+            if batch.runs.len() == runs {
+                // A client that only pings is idle, and needs no large buffer.
+                connection.out.shrink_to_fit();
+            }
+            dispatcher.announce(slot);
+        }
+    }
+
+    fn disconnected<S>(&mut self, connection: &Connection<S>) {
+        self.batch.push(connection.number, batch::DETACH, &[]).expect("a valid run");
+    }
+
+    fn force_release(&mut self, key: &[u8], token: u64) -> bool {
+        self.batch.push(0, batch::FORCED, &[&token.to_be_bytes(), key]).is_ok()
+    }
+}
+
+impl<S> Dispatcher<S, Memory> {
+    /// The wall clock `unix_ms` puts all tokens above those of earlier runs.
+    pub fn new(limits: Limits, secrets: Vec<Secret>, log: Log, unix_ms: u64, now: u64) -> Self {
+        let mut table = Table::new((unix_ms << 20).saturating_sub(1), limits.of_table());
+        table.configure(limits.of_table(), now);
+        Dispatcher::with_mode(Memory { table, batch: Batch::default() }, Authority::STANDALONE, limits, secrets, log)
+    }
+
+    /// Run the timers and this turn's requests. Return when the next turn is due, or `NEVER`.
+    pub fn end_turn(&mut self, now: u64) -> u64 {
+        self.run_timers(now);
+        loop {
+            let Memory { table, batch } = &mut self.mode;
+            table.apply(batch, table.term, now);
+            batch.clear();
+            for (number, frame) in take(&mut table.refused) {
+                self.refuse(number as u32, Refusal::of_frame(&frame), now);
+            }
+            if self.mode.batch.runs.is_empty() {
+                break;
+            }
+        }
+        self.limit_waiters();
+        self.deliver_replies(|_| ());
+        self.mode.table.forget_replies();
+        for event in take(&mut self.mode.table.counts.events) {
+            self.log_table_event(event, now);
+        }
+        self.finish_endings(now);
+        self.mode.table.wake_at().min(self.next_timer_ns())
+    }
+
+    /// With `--max-memory`, count each key that is held above its limit as a waiter. A waiter is granted
+    /// its keys even at that limit, so a client could otherwise hold any number by waiting for them.
+    fn limit_waiters(&mut self) {
+        if self.limits.buffered_bytes.is_some() {
+            let table = &mut self.mode.table;
+            let excess = (table.held_keys as u64).saturating_sub(self.limits.held_keys);
+            table.limits = Limits { waiters: self.limits.waiters.saturating_sub(excess), ..self.limits }.of_table();
+        }
+    }
+}

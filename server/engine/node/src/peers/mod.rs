@@ -1,0 +1,3 @@
+//! What nodes tell each other, apart from Raft's messages.
+
+pub mod messages;

@@ -1,0 +1,90 @@
+//! The candidate role, which requests pre-votes and then votes from the other voters.
+
+use std::collections::BTreeSet;
+
+use super::messages::{Body, Message, VoteReply, VoteRequest};
+use super::state::{NodeState, Role};
+
+/// The candidate role, for one election attempt.
+pub struct Candidate {
+    pub is_pre: bool,
+    begun_ns: i64,
+    pre_votes: BTreeSet<u64>,
+    /// The nodes that voted for this node in its current term, if it stands in that term.
+    votes: Option<BTreeSet<u64>>,
+    own_vote_save: u64,
+    /// The term that this node is campaigning for.
+    term: u64,
+}
+
+impl Candidate {
+    /// Request votes from all other voters. `earlier` is the attempt that has just timed out, if any.
+    pub fn new(node: &mut NodeState, is_pre: bool, is_transfer: bool, earlier: Option<&Candidate>) -> Self {
+        let candidate = Candidate {
+            is_pre,
+            begun_ns: node.now_ns,
+            pre_votes: BTreeSet::from([node.node_id]),
+            votes: if is_pre { earlier.and_then(|earlier| earlier.votes.clone()) } else { Some(BTreeSet::new()) },
+            own_vote_save: node.saves.given + 1,
+            term: node.term + 1,
+        };
+        node.leader = None;
+        if !is_pre {
+            (node.term, node.vote) = (candidate.term, Some(node.node_id));
+        }
+        node.timer.retry(node.now_ns);
+        candidate.ask(node, is_transfer);
+        candidate
+    }
+
+    fn ask(&self, node: &mut NodeState, transfer: bool) {
+        let (last_index, last_term) = (node.log.last_index(), node.log.last_term());
+        let request = VoteRequest { pre: self.is_pre, last_index, last_term, transfer };
+        for voter in node.other_voters().collect::<Vec<_>>() {
+            let message = Message { term: self.term, ..node.message(voter, Body::VoteRequest(request)) };
+            node.send_message(message, !self.is_pre);
+        }
+    }
+
+    pub fn step(&mut self, node: &NodeState, message: &Message) -> Option<Role> {
+        if message.is_from_leader() {
+            return Some(Role::Follower);
+        }
+        let Body::VoteReply(VoteReply { campaign, pre, granted: true }) = message.body else { return None };
+        if !node.history.voters().contains(&message.sender) {
+            return None;
+        }
+        if !pre {
+            return if campaign == node.term { self.count(node, message.sender) } else { None };
+        }
+        if !self.is_pre || campaign != self.term {
+            return None;
+        }
+        self.pre_votes.insert(message.sender);
+        (self.pre_votes.len() >= node.configuration().majority()).then_some(Role::Candidate)
+    }
+
+    pub fn tick(&self, node: &mut NodeState) -> Option<Role> {
+        if node.is_alone() || !node.is_election_due() {
+            return None;
+        }
+        node.timer.attempts += 1;
+        Some(Role::PreCandidate)
+    }
+
+    /// Count the candidate's own vote once it is on disk.
+    pub fn synced(&mut self, node: &mut NodeState, number: u64) -> Option<Role> {
+        if self.is_pre || number < self.own_vote_save {
+            return None;
+        }
+        let took_ns = node.now_ns - self.begun_ns;
+        node.timer.postpone(node.now_ns, (2 * took_ns).min(node.timing.patience_max_ns));
+        self.count(node, node.node_id)
+    }
+
+    fn count(&mut self, node: &NodeState, voter: u64) -> Option<Role> {
+        let votes = self.votes.as_mut()?;
+        votes.insert(voter);
+        (votes.len() >= node.configuration().majority()).then_some(Role::Leader)
+    }
+}

@@ -1,0 +1,396 @@
+//! The Raft core of one node: a state machine whose states are the roles. `raft/core.py` lists the
+//! transitions.
+
+use std::mem::{replace, take};
+use std::ops::Deref;
+
+use super::candidate::Candidate;
+use super::configuration::{encode_founding, Configuration};
+use super::follower::Follower;
+use super::leader::{Leader, Transfer};
+use super::messages::{Body, Entry, Heartbeat, HeartbeatReply, Message, Snapshot, VoteReply, VoteRequest};
+use super::messages::{BATCH, FOUND, NOOP};
+use super::progress::{find, Progress};
+use super::state::{Effects, NodeState, Restored, Role};
+use super::timing::{Timing, Windows};
+use crate::Entropy;
+
+/// The term of a cluster's first entry. It never has a leader.
+pub const FOUNDING_TERM: u64 = 1;
+
+pub fn founding_entry(configuration: &Configuration, version: u8) -> Entry {
+    let payload = encode_founding(configuration, version).into();
+    Entry { index: 1, term: FOUNDING_TERM, kind: FOUND, stamp: 0, payload }
+}
+
+enum State {
+    Follower(Follower),
+    Candidate(Candidate),
+    Leader(Leader),
+}
+
+/// The Raft state machine. It dereferences to its `NodeState`, which only its own methods can change.
+pub struct Raft {
+    node: NodeState,
+    state: State,
+    /// The peers from this node's last term as the leader, if that has ended.
+    former_peers: Vec<Progress>,
+    started_ns: i64,
+    was_elected: bool,
+}
+
+impl Deref for Raft {
+    type Target = NodeState;
+
+    fn deref(&self) -> &NodeState {
+        &self.node
+    }
+}
+
+impl Raft {
+    /// Start as a follower. An error says why the restored entries are no valid log.
+    pub fn new(
+        node_id: u64,
+        restored: Restored,
+        entropy: Entropy,
+        now_ns: i64,
+        timing: Timing,
+        windows: Windows,
+    ) -> Result<Self, String> {
+        let node = NodeState::new(node_id, restored, entropy, now_ns, timing, windows)?;
+        let state = State::Follower(Follower::default());
+        Ok(Raft { node, state, former_peers: Vec::new(), started_ns: now_ns, was_elected: false })
+    }
+
+    pub fn role(&self) -> Role {
+        match &self.state {
+            State::Follower(_) => Role::Follower,
+            State::Candidate(candidate) if candidate.is_pre => Role::PreCandidate,
+            State::Candidate(_) => Role::Candidate,
+            State::Leader(_) => Role::Leader,
+        }
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.as_leader().is_some()
+    }
+
+    fn as_leader(&self) -> Option<&Leader> {
+        match &self.state {
+            State::Leader(leader) => Some(leader),
+            _ => None,
+        }
+    }
+
+    /// Call a method of the leader role, or return None if this node has another role.
+    fn as_leader_do<T>(&mut self, call: impl FnOnce(&mut Leader, &mut NodeState) -> T) -> Option<T> {
+        match &mut self.state {
+            State::Leader(leader) => Some(call(leader, &mut self.node)),
+            _ => None,
+        }
+    }
+
+    /// The progress of the other nodes in this node's most recent term as the leader.
+    pub fn peers(&self) -> &[Progress] {
+        self.as_leader().map_or(&self.former_peers, |leader| &leader.peers)
+    }
+
+    // Input
+
+    pub fn step(&mut self, message: &Message, now_ns: i64) {
+        self.see(now_ns);
+        if message.to != self.node_id || self.is_reverted {
+            return;
+        }
+        if self.shows_reversion(message) {
+            self.node.is_reverted = true;
+            return self.follow(self.term, None);
+        }
+        match message.body {
+            Body::VoteRequest(request) => return self.on_vote_request(message, request),
+            Body::AppendReply(_) | Body::HeartbeatReply(_) if find(self.peers(), message.sender).is_none() => return,
+            _ => {}
+        }
+        if message.term > self.term {
+            self.follow(message.term, message.is_from_leader().then_some(message.sender));
+        } else if message.term < self.term && !matches!(message.body, Body::VoteReply(_)) {
+            if message.is_from_leader() {
+                self.node.send(message.sender, Body::HeartbeatReply(HeartbeatReply::default()));
+            }
+            return;
+        }
+        match self.step_role(message) {
+            Some(Role::Follower) => {
+                self.enter(State::Follower(Follower::default()));
+                self.step_role(message);
+            }
+            role => self.change(role, matches!(message.body, Body::TimeoutNow)),
+        }
+    }
+
+    fn step_role(&mut self, message: &Message) -> Option<Role> {
+        match &mut self.state {
+            State::Follower(follower) => follower.step(&mut self.node, message),
+            State::Candidate(candidate) => candidate.step(&self.node, message),
+            State::Leader(leader) => {
+                leader.step(&mut self.node, message);
+                None
+            }
+        }
+    }
+
+    fn shows_reversion(&self, message: &Message) -> bool {
+        match message.body {
+            Body::Heartbeat(Heartbeat { commit, .. }) if commit > 0 && message.term >= self.term => {
+                message.term > self.term || commit > self.log.last_index()
+            }
+            _ => matches!(message.body, Body::Reverted),
+        }
+    }
+
+    pub fn tick(&mut self, now_ns: i64) {
+        self.see(now_ns);
+        let role = match &mut self.state {
+            State::Follower(follower) => follower.tick(&mut self.node),
+            State::Candidate(candidate) => candidate.tick(&mut self.node),
+            State::Leader(leader) => leader.tick(&mut self.node),
+        };
+        self.change(role, false);
+    }
+
+    pub fn synced(&mut self, number: u64, now_ns: i64) {
+        self.see(now_ns);
+        self.node.timer.sync_ns = self.saves.waited_ns(self.now_ns);
+        self.node.saves.synced(number);
+        match &mut self.state {
+            State::Follower(_) => {}
+            State::Candidate(candidate) => {
+                let role = candidate.synced(&mut self.node, number);
+                self.change(role, false);
+            }
+            State::Leader(leader) => leader.advance_commit(&mut self.node),
+        }
+    }
+
+    pub fn unreachable(&mut self, peer: u64) {
+        match &mut self.state {
+            State::Follower(follower) => follower.unreachable(&mut self.node, peer),
+            State::Candidate(_) => {}
+            State::Leader(leader) => leader.unreachable(peer),
+        }
+    }
+
+    pub fn receiving(&mut self, peer: u64) {
+        if let State::Follower(follower) = &mut self.state {
+            follower.is_receiving |= self.node.leader == Some(peer);
+        }
+    }
+
+    pub fn reconnected(&mut self, peer: u64) {
+        self.unreachable(peer);
+        self.as_leader_do(|leader, node| leader.reconnected(node, peer));
+    }
+
+    pub fn disk_full(&mut self, is_full: bool, now_ns: i64) {
+        self.see(now_ns);
+        self.node.is_full = is_full;
+        if is_full && self.role() != Role::Follower && !self.is_alone() {
+            self.follow(self.term, None);
+        }
+    }
+
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        self.node.is_leaving = is_leaving;
+    }
+
+    /// Whether this node has no log and has never voted.
+    pub fn is_empty(&self) -> bool {
+        self.log.last_index() == 0 && self.term <= FOUNDING_TERM && self.vote.is_none()
+    }
+
+    /// Append a new cluster's first entry. Return false if this node already has state.
+    pub fn found(&mut self, entry: Entry, now_ns: i64) -> bool {
+        self.found_by(entry.term, now_ns, |node| node.append(entry))
+    }
+
+    pub fn found_with(&mut self, snapshot: Snapshot, now_ns: i64) -> bool {
+        self.found_by(snapshot.term, now_ns, |node| node.restore(snapshot))
+    }
+
+    fn found_by(&mut self, term: u64, now_ns: i64, begin_log: impl FnOnce(&mut NodeState)) -> bool {
+        self.see(now_ns);
+        if !self.is_empty() {
+            return false;
+        }
+        self.node.term = term;
+        begin_log(&mut self.node);
+        self.node.timer.restart(self.node.now_ns);
+        true
+    }
+
+    pub fn take(&mut self, now_ns: i64) -> Effects {
+        self.see(now_ns);
+        let may_apply = !self.is_leader() || self.is_confirmed();
+        let committed_to = if may_apply { self.commit } else { self.applied };
+        Effects { elected: take(&mut self.was_elected), ..self.node.take_effects(committed_to) }
+    }
+
+    /// Compact the log up to `index`, which must be applied and synced, and keep `trailing` entries.
+    pub fn compact(&mut self, index: u64, trailing: u64) -> Snapshot {
+        self.node.compact(index, trailing)
+    }
+
+    /// Evict old payloads up to the entry `applied` until `kept_bytes` are left. See `Log::evict`.
+    pub fn evict(&mut self, applied: u64, kept_bytes: usize) {
+        self.node.log.evict(applied.min(self.node.applied).min(self.node.stable_index()), kept_bytes);
+    }
+
+    fn see(&mut self, now_ns: i64) {
+        if now_ns - self.now_ns >= self.timing.stall_ns {
+            self.node.timer.stalled();
+        }
+        self.advance_clock(now_ns);
+    }
+
+    fn advance_clock(&mut self, now_ns: i64) {
+        self.node.now_ns = self.now_ns.max(now_ns);
+    }
+
+    // Leader operations
+
+    pub fn may_propose(&self) -> bool {
+        self.as_leader().is_some_and(|leader| leader.may_propose(self))
+    }
+
+    pub fn is_confirmed(&self) -> bool {
+        self.as_leader().is_some_and(|leader| leader.is_confirmed(self, self.now_ns))
+    }
+
+    pub fn transfer_target(&self) -> Option<Transfer> {
+        self.as_leader()?.transfer_target
+    }
+
+    pub fn cut_off(&self) -> Vec<u64> {
+        self.as_leader().map_or(Vec::new(), |leader| leader.cut_off(self))
+    }
+
+    /// Return the stamp that a new entry would get, or that of the last entry if this node doesn't lead.
+    pub fn cluster_time(&self, now_ns: i64) -> u64 {
+        self.as_leader().map_or(self.log.last_stamp(), |leader| leader.cluster_time(self, now_ns))
+    }
+
+    /// Append a command and return its index, or None if commands aren't being accepted.
+    pub fn propose(&mut self, payload: Vec<u8>, now_ns: i64, kind: u8) -> Option<u64> {
+        self.advance_clock(now_ns);
+        assert!(kind == BATCH || kind == NOOP, "only the Raft core can propose entries of kind {kind}");
+        self.as_leader_do(|leader, node| leader.propose(node, kind, payload))?
+    }
+
+    pub fn transfer(&mut self, now_ns: i64, target: Option<u64>) -> Option<u64> {
+        self.advance_clock(now_ns);
+        self.as_leader_do(|leader, node| leader.transfer(node, target))?
+    }
+
+    pub fn join(&mut self, learner: u64, slot: u8, now_ns: i64) -> bool {
+        self.advance_clock(now_ns);
+        self.as_leader_do(|leader, node| leader.join(node, learner, slot)).unwrap_or(false)
+    }
+
+    pub fn leave(&mut self, learner: u64) {
+        self.as_leader_do(|leader, node| leader.leave(node, learner));
+    }
+
+    // Timers and leaders
+
+    /// Return the deadline for the next call to `tick`, or None if no timer is running.
+    pub fn wake_ns(&self) -> Option<i64> {
+        match self.as_leader() {
+            Some(leader) => leader.wake_ns(self),
+            None if !self.is_voter() => None,
+            None if self.is_alone() => (self.role() != Role::Candidate && !self.is_full).then_some(self.now_ns),
+            None => Some(self.timer.deadline_ns.min(self.now_ns + self.timing.heartbeat_ns)),
+        }
+    }
+
+    /// Return the leader's node id, or None if no leader has been heard from recently.
+    pub fn named_leader(&self, now_ns: i64) -> Option<u64> {
+        match self.as_leader() {
+            Some(leader) => leader.is_confirmed(self, now_ns).then_some(self.node_id),
+            None => self.leader.filter(|_| self.hears_leader(now_ns)),
+        }
+    }
+
+    fn hears_leader(&self, now_ns: i64) -> bool {
+        let heard_ns = self.as_leader().map_or(self.heard_ns, |leader| Some(leader.rounds.confirmed_sent_ns));
+        heard_ns.is_some_and(|heard_ns| now_ns - heard_ns < self.timing.refusal_ns)
+    }
+
+    // Role transitions
+
+    fn enter(&mut self, state: State) {
+        if let State::Leader(leader) = replace(&mut self.state, state) {
+            self.former_peers = leader.peers;
+        }
+    }
+
+    fn change(&mut self, role: Option<Role>, is_transfer: bool) {
+        let node = &mut self.node;
+        let state = match role {
+            None => return,
+            Some(Role::Follower) => return self.follow(self.term, None),
+            Some(Role::PreCandidate) => {
+                let earlier = if let State::Candidate(earlier) = &self.state { Some(earlier) } else { None };
+                State::Candidate(Candidate::new(node, true, false, earlier))
+            }
+            Some(Role::Candidate) => State::Candidate(Candidate::new(node, false, is_transfer, None)),
+            Some(Role::Leader) => {
+                (node.leader, node.timer.attempts, self.was_elected) = (Some(node.node_id), 0, true);
+                State::Leader(Leader::new(node))
+            }
+        };
+        self.enter(state);
+    }
+
+    fn follow(&mut self, term: u64, leader: Option<u64>) {
+        let node = &mut self.node;
+        if term > node.term {
+            (node.term, node.vote) = (term, None);
+        }
+        node.leader = leader;
+        node.timer.restart(node.now_ns);
+        self.enter(State::Follower(Follower::default()));
+    }
+
+    // Handling vote requests
+
+    fn refuses_votes(&self) -> bool {
+        self.hears_leader(self.now_ns) || self.now_ns - self.started_ns < self.timing.refusal_ns
+    }
+
+    fn on_vote_request(&mut self, message: &Message, request: VoteRequest) {
+        if !self.is_voter() && self.log.last_index() == 0 {
+            return;
+        }
+        let is_recent = self.log.is_as_recent(request.last_index, request.last_term);
+        let reply = |granted| Body::VoteReply(VoteReply { campaign: message.term, pre: request.pre, granted });
+        if message.term < self.term || (!request.transfer && self.refuses_votes()) {
+            self.node.send(message.sender, reply(false));
+        } else if request.pre {
+            let granted = message.term > self.term && is_recent && !self.is_saving_vote();
+            if granted {
+                self.node.timer.make_way(self.node.now_ns, self.node.term);
+            }
+            self.node.send(message.sender, reply(granted));
+        } else {
+            if message.term > self.term {
+                self.follow(message.term, None);
+            }
+            let granted = is_recent && self.vote.is_none_or(|vote| vote == message.sender) && self.leader.is_none();
+            if granted {
+                self.node.vote = Some(message.sender);
+                self.follow(self.term, None);
+            }
+            self.node.send_after_sync(message.sender, reply(granted));
+        }
+    }
+}

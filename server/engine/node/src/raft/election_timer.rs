@@ -1,0 +1,100 @@
+//! Decides when a follower or candidate starts an election.
+
+use super::timing::Timing;
+use crate::Entropy;
+
+const DOUBLINGS_MAX: u64 = 8;
+
+pub struct ElectionTimer {
+    pub deadline_ns: i64,
+    /// How many elections in a row this node has started without a leader being elected.
+    pub attempts: u64,
+    /// How long this node's last disk write took.
+    pub sync_ns: i64,
+    made_way_term: Option<u64>,
+    timing: Timing,
+    entropy: Entropy,
+    was_stalled: bool,
+    has_postponed: bool,
+}
+
+impl ElectionTimer {
+    pub fn new(timing: Timing, entropy: Entropy, now_ns: i64) -> Self {
+        let mut timer = ElectionTimer {
+            deadline_ns: 0,
+            attempts: 0,
+            sync_ns: 0,
+            made_way_term: None,
+            timing,
+            entropy,
+            was_stalled: false,
+            has_postponed: false,
+        };
+        timer.restart(now_ns);
+        timer
+    }
+
+    pub fn restart(&mut self, now_ns: i64) {
+        self.deadline_ns = now_ns + self.timing.election_min_ns + self.draw(self.timing.election_span_ns);
+    }
+
+    pub fn retry(&mut self, now_ns: i64) {
+        let doublings = self.attempts.min(DOUBLINGS_MAX);
+        let delay_ns = (self.timing.retry_min_ns + self.draw(self.timing.retry_span_ns)) << doublings;
+        if delay_ns < self.timing.election_min_ns {
+            self.deadline_ns = now_ns + delay_ns;
+        } else {
+            self.restart(now_ns);
+        }
+    }
+
+    pub fn postpone(&mut self, now_ns: i64, delay_ns: i64) {
+        self.deadline_ns = self.deadline_ns.max(now_ns) + delay_ns;
+    }
+
+    pub fn make_way(&mut self, now_ns: i64, term: u64) {
+        if self.made_way_term.replace(term) != Some(term) {
+            let patience_ns = (2 * self.sync_ns).min(self.timing.patience_max_ns);
+            self.deadline_ns = self.deadline_ns.max(now_ns + patience_ns);
+        }
+    }
+
+    pub fn heard(&mut self, now_ns: i64) {
+        (self.attempts, self.was_stalled, self.has_postponed) = (0, false, false);
+        self.restart(now_ns);
+    }
+
+    pub fn leader_gone(&mut self, heard_ns: i64, is_first: bool) {
+        let span_ns = self.timing.gone_span_ns;
+        let delay_ns = if is_first { span_ns / 10 } else { span_ns + self.draw(span_ns) };
+        if self.attempts == 0 {
+            self.deadline_ns = heard_ns + self.timing.election_min_ns + delay_ns;
+        }
+    }
+
+    pub fn stalled(&mut self) {
+        self.was_stalled = true;
+    }
+
+    /// Return whether to start an election now.
+    pub fn expire(&mut self, now_ns: i64, may_campaign: bool) -> bool {
+        if now_ns < self.deadline_ns {
+            return false;
+        }
+        let mut is_due = false;
+        if self.was_stalled && !self.has_postponed {
+            self.has_postponed = true;
+        } else if may_campaign {
+            (self.has_postponed, is_due) = (false, true);
+        }
+        self.was_stalled = false;
+        if !is_due {
+            self.retry(now_ns);
+        }
+        is_due
+    }
+
+    fn draw(&mut self, span_ns: i64) -> i64 {
+        ((self.entropy)() % span_ns.unsigned_abs()) as i64
+    }
+}

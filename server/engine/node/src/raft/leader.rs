@@ -1,0 +1,396 @@
+//! The leader role: log replication, heartbeats and leadership transfer.
+
+use std::collections::VecDeque;
+
+use super::configuration::{decode_member, majority_of};
+use super::giving_way::Cause;
+use super::members::next_change;
+use super::messages::{
+    size_of_all, Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot, Message, BATCH, NOOP,
+    REMOVE,
+};
+use super::progress::{find, Progress, State};
+use super::rounds::Rounds;
+use super::state::{NodeState, Role};
+
+const COMMITS_TIMED: usize = 8;
+
+/// A leadership transfer that is in progress.
+#[derive(Clone, Copy)]
+pub struct Transfer {
+    pub target: u64,
+    pub until_ns: i64,
+    /// Whether the target has been asked to start an election.
+    pub is_sent: bool,
+}
+
+/// The leader role, for one term. Its methods name a peer by its place in `peers`.
+pub(super) struct Leader {
+    /// The other voters and the learners, in the order in which they were added.
+    pub peers: Vec<Progress>,
+    pub rounds: Rounds,
+    pub transfer_target: Option<Transfer>,
+    elected_at: u64,
+    base_stamp: u64,
+    elected_ns: i64,
+    noop_index: u64,
+    why_give_way: Option<Cause>,
+    timely_ns: i64,
+    commit_times_ns: VecDeque<i64>,
+    uncommitted_bytes: usize,
+}
+
+impl Leader {
+    pub fn new(node: &mut NodeState) -> Self {
+        let last_index = node.log.last_index();
+        let mut leader = Leader {
+            peers: node.other_voters().map(|peer| Progress::new(peer, last_index + 1, node.now_ns, None)).collect(),
+            rounds: Rounds::new(node.now_ns),
+            transfer_target: None,
+            elected_at: last_index,
+            base_stamp: node.log.last_stamp(),
+            elected_ns: node.now_ns,
+            noop_index: 0,
+            why_give_way: None,
+            timely_ns: node.now_ns,
+            commit_times_ns: VecDeque::new(),
+            uncommitted_bytes: size_of_all(node.log.slice_from(node.commit + 1)),
+        };
+        leader.begin_round(node);
+        leader
+    }
+
+    fn place_of(&self, node_id: u64) -> Option<usize> {
+        self.peers.iter().position(|peer| peer.node_id == node_id)
+    }
+
+    fn voter(&self, node_id: u64) -> &Progress {
+        find(&self.peers, node_id).expect("the progress of every other voter")
+    }
+
+    /// Return the value that a majority has reached. `own` is that of this node.
+    fn reached(&self, node: &NodeState, own: u64, of_peer: fn(&Progress) -> u64) -> u64 {
+        let value = |&voter: &u64| if voter == node.node_id { own } else { of_peer(self.voter(voter)) };
+        majority_of(node.history.voters().iter().map(value), node.configuration().majority())
+    }
+
+    pub fn step(&mut self, node: &mut NodeState, message: &Message) {
+        match (self.place_of(message.sender), &message.body) {
+            (Some(place), _) if self.peers[place].is_reverted => {}
+            (Some(place), Body::AppendReply(reply)) => self.on_append_reply(node, place, reply),
+            (Some(place), Body::HeartbeatReply(reply)) => self.on_heartbeat_reply(node, place, reply),
+            _ => assert!(!message.is_from_leader(), "two leaders in term {}: {message:?}", node.term),
+        }
+    }
+
+    pub fn tick(&mut self, node: &mut NodeState) -> Option<Role> {
+        let now_ns = node.now_ns;
+        if !node.is_alone() {
+            if now_ns - self.rounds.confirmed_sent_ns >= node.timing.step_down_ns || self.disk_lags(node) {
+                return Some(Role::Follower);
+            }
+            if let Some(cause) = self.why_give_way {
+                node.setbacks.add(cause, now_ns);
+                return Some(Role::Follower);
+            }
+        }
+        if self.transfer_target.take_if(|transfer| now_ns >= transfer.until_ns).is_some_and(|it| it.is_sent) {
+            return Some(Role::Follower);
+        }
+        if now_ns - self.rounds.begun_ns >= node.timing.heartbeat_ns {
+            self.begin_round(node);
+        }
+        self.replace_members(node);
+        None
+    }
+
+    fn disk_lags(&self, node: &NodeState) -> bool {
+        let mut limit_ns = node.timing.sync_dead_ns;
+        if node.commit > node.stable_index() {
+            let usual_ns = node.timing.sync_lag_factor * self.commit_times_ns.iter().max().unwrap_or(&0);
+            limit_ns = limit_ns.min(usual_ns.max(node.timing.sync_hangs_ns));
+        }
+        node.saves.waited_ns(node.now_ns) >= limit_ns
+    }
+
+    /// Return the peers that answer heartbeats, but haven't received entries for too long.
+    pub fn cut_off(&self, node: &NodeState) -> Vec<u64> {
+        let timing = &node.timing;
+        let slack_ns = timing.delivery_round_trips * (node.now_ns - self.rounds.confirmed_sent_ns);
+        let is_cut_off = |peer: &&Progress| {
+            let needs_snapshot = peer.next <= node.log.base_index();
+            let limit_ns = if needs_snapshot { timing.snapshot_delivery_ns } else { timing.delivery_ns };
+            peer.delivery.missing_ns >= limit_ns + slack_ns && peer.is_heard(node.now_ns, timing)
+        };
+        self.peers.iter().filter(is_cut_off).map(|peer| peer.node_id).collect()
+    }
+
+    fn is_undelivered(&self, node: &NodeState) -> bool {
+        let all_cut_off = self.cut_off(node);
+        let (cut_off, others): (Vec<u64>, Vec<u64>) =
+            node.history.voters().iter().partition(|it| all_cut_off.contains(it));
+        let is_reached = |&voter: &u64| voter == node.node_id || self.voter(voter).is_heard(node.now_ns, &node.timing);
+        !cut_off.is_empty() && others.into_iter().filter(is_reached).count() < node.configuration().majority()
+    }
+
+    fn give_way(&mut self, node: &NodeState, cause: Cause) {
+        let untried = node.other_voters().filter(|&voter| !self.voter(voter).has_given_way).count();
+        let is_hopeless =
+            untried < node.configuration().majority() || node.setbacks.was_in_vain(node.heard_ns, node.now_ns);
+        if !is_hopeless || node.now_ns - self.elected_ns >= node.timing.tenure_ns {
+            self.why_give_way = Some(cause);
+        }
+    }
+
+    pub fn wake_ns(&self, node: &NodeState) -> Option<i64> {
+        let due_ns = self.rounds.begun_ns + node.timing.heartbeat_ns;
+        (!self.peers.is_empty()).then(|| self.transfer_target.map_or(due_ns, |transfer| due_ns.min(transfer.until_ns)))
+    }
+
+    pub fn unreachable(&mut self, peer: u64) {
+        if let Some(place) = self.place_of(peer) {
+            self.peers[place].lost();
+        }
+    }
+
+    pub fn reconnected(&mut self, node: &NodeState, peer: u64) {
+        let Some(place) = self.place_of(peer) else { return };
+        if (1..node.log.base_index()).contains(&self.peers[place].matched) {
+            self.peers[place].pause(self.rounds.last);
+        }
+    }
+
+    // Heartbeats
+
+    fn begin_round(&mut self, node: &mut NodeState) {
+        let round = self.rounds.begin(node.now_ns);
+        for peer in &self.peers {
+            let heartbeat = Heartbeat { commit: node.commit.min(peer.matched), round };
+            node.send(peer.node_id, if peer.is_reverted { Body::Reverted } else { Body::Heartbeat(heartbeat) });
+        }
+    }
+
+    pub fn is_confirmed(&self, node: &NodeState, now_ns: i64) -> bool {
+        if node.is_alone() {
+            return true;
+        }
+        let is_recent = now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns;
+        !self.transfer_target.is_some_and(|transfer| transfer.is_sent) && self.rounds.confirmed > 0 && is_recent
+    }
+
+    fn on_heartbeat_reply(&mut self, node: &mut NodeState, place: usize, message: &HeartbeatReply) {
+        self.heard_from(node, place, message.round);
+        let (peer, now_ns) = (&mut self.peers[place], node.now_ns);
+        let mut received = message.received.map(|received| received.max(peer.matched));
+        if message.is_receiving {
+            (received, peer.snapshot_ns) = (None, now_ns);
+        }
+        peer.delivery.reported(received, now_ns);
+        peer.has_given_way = message.has_given_way;
+        if now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns {
+            self.timely_ns = now_ns;
+        }
+        if now_ns - self.timely_ns >= node.timing.late_for_ns {
+            self.give_way(node, Cause::Late);
+        } else if self.peers[place].delivery.missing_ns != 0 && self.is_undelivered(node) {
+            self.give_way(node, Cause::Undelivered);
+        }
+        let peer = &mut self.peers[place];
+        if peer.state == State::Snapshot && now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns {
+            peer.lost();
+        }
+        if let Some(snapshot) = peer.snapshot.as_ref().filter(|_| peer.state == State::Snapshot) {
+            let (to, previous) = (peer.node_id, (snapshot.index, snapshot.term));
+            return self.send_append(node, to, previous, Vec::new());
+        }
+        peer.heard_round(message.round);
+        if peer.matched < node.log.last_index() || peer.state == State::Probe {
+            self.replicate(node, place, true);
+        }
+    }
+
+    fn heard_from(&mut self, node: &NodeState, place: usize, round: u64) {
+        let peer = &mut self.peers[place];
+        (peer.heard_ns, peer.answered) = (node.now_ns, true);
+        if round > peer.round {
+            peer.round = round;
+            self.rounds.confirm(self.reached(node, self.rounds.last, |peer| peer.round));
+        }
+    }
+
+    // Entries
+
+    pub fn may_propose(&self, node: &NodeState) -> bool {
+        let unsynced = node.log.last_index().saturating_sub(node.stable_index().max(self.elected_at));
+        !node.is_full
+            && self.noop_index > 0
+            && self.transfer_target.is_none()
+            && unsynced < node.windows.unsynced_entries
+            && self.uncommitted_bytes <= node.windows.uncommitted_bytes
+    }
+
+    pub fn cluster_time(&self, node: &NodeState, now_ns: i64) -> u64 {
+        node.log.last_stamp().max(self.base_stamp.saturating_add_signed(now_ns - self.elected_ns))
+    }
+
+    pub fn propose(&mut self, node: &mut NodeState, kind: u8, payload: Vec<u8>) -> Option<u64> {
+        if kind == NOOP {
+            if self.noop_index > 0 {
+                return None;
+            }
+            self.noop_index = node.log.last_index() + 1;
+        } else if !self.may_propose(node) {
+            return None;
+        }
+        Some(self.append(node, kind, payload))
+    }
+
+    fn append(&mut self, node: &mut NodeState, kind: u8, payload: Vec<u8>) -> u64 {
+        if kind == REMOVE {
+            let (_, removed) = decode_member(&payload).expect("a payload from `next_change`");
+            self.peers.retain(|peer| peer.node_id != removed);
+        }
+        let (index, stamp) = (node.log.last_index() + 1, self.cluster_time(node, node.now_ns));
+        let entry = Entry { index, term: node.term, kind, stamp, payload: payload.into() };
+        self.uncommitted_bytes += entry.size();
+        node.append(entry);
+        for place in 0..self.peers.len() {
+            self.replicate(node, place, false);
+        }
+        if kind != BATCH {
+            self.advance_commit(node);
+        }
+        index
+    }
+
+    fn replicate(&mut self, node: &mut NodeState, place: usize, mut even_empty: bool) {
+        while even_empty || self.peers[place].next != node.log.last_index() + 1 {
+            let peer = &mut self.peers[place];
+            let is_open = peer.is_open(&node.windows);
+            if !(is_open || (even_empty && peer.state == State::Replicate)) {
+                return;
+            }
+            let (to, previous) = (peer.node_id, peer.next - 1);
+            let Some(previous_term) = node.log.term(previous) else { return self.send_snapshot(node, place) };
+            let entries = if is_open { node.log.slice_within(peer.next, node.windows.append_bytes) } else { &[] };
+            if entries.is_empty() && !even_empty {
+                return;
+            }
+            peer.sent(entries, self.rounds.last);
+            let entries = entries.to_vec();
+            self.send_append(node, to, (previous, previous_term), entries);
+            even_empty = false;
+        }
+    }
+
+    fn send_append(&self, node: &mut NodeState, to: u64, (prev_index, prev_term): (u64, u64), entries: Vec<Entry>) {
+        let append = Append { prev_index, prev_term, entries, commit: node.commit, round: self.rounds.last };
+        node.send(to, Body::Append(append));
+    }
+
+    fn send_snapshot(&mut self, node: &mut NodeState, place: usize) {
+        let peer = &mut self.peers[place];
+        let snapshot = node.snapshot.clone().expect("a snapshot of the entries that are compacted");
+        peer.awaits_snapshot(snapshot.clone(), node.now_ns);
+        node.send(peer.node_id, Body::InstallSnapshot(InstallSnapshot { snapshot, round: self.rounds.last }));
+    }
+
+    fn on_append_reply(&mut self, node: &mut NodeState, place: usize, message: &AppendReply) {
+        if !message.accepted && self.peers[place].has_forgotten(message.index, message.round) {
+            return self.peers[place].mark_reverted();
+        }
+        self.heard_from(node, place, message.round);
+        if message.index > node.log.last_index() {
+            return;
+        }
+        if !message.accepted {
+            let next = node.log.last_at_most(message.hint_index, message.hint_term) + 1;
+            if !self.peers[place].refused(message.index, next) {
+                return;
+            }
+        } else if self.peers[place].accepted(message.index, node.log.base_index()) {
+            self.peers[place].match_round = self.rounds.last;
+            if message.index > node.commit {
+                self.advance_commit(node);
+            }
+            self.hand_over(node);
+        }
+        self.replicate(node, place, self.peers[place].state == State::Probe && !message.accepted);
+    }
+
+    /// Commit the entries that a majority has synced, if the last of them is from this term.
+    pub fn advance_commit(&mut self, node: &mut NodeState) {
+        let index = self.reached(node, node.stable_index(), |peer| peer.matched);
+        if index <= node.commit || node.log.term(index) != Some(node.term) {
+            return;
+        }
+        let done = node.log.slice(node.commit + 1, index);
+        self.uncommitted_bytes -= size_of_all(done);
+        let took_ns = self.cluster_time(node, node.now_ns).saturating_sub(done[0].stamp.max(self.base_stamp));
+        if self.commit_times_ns.len() == COMMITS_TIMED {
+            self.commit_times_ns.pop_front();
+        }
+        self.commit_times_ns.push_back(took_ns as i64);
+        node.commit_to(index);
+    }
+
+    // Transfer
+
+    pub fn transfer(&mut self, node: &mut NodeState, target: Option<u64>) -> Option<u64> {
+        if self.transfer_target.is_some() {
+            return None;
+        }
+        let is_fit = |peer: &&Progress| {
+            let is_wanted = target.is_none_or(|target| target == peer.node_id);
+            is_wanted && node.history.voters().contains(&peer.node_id) && peer.is_heard(node.now_ns, &node.timing)
+        };
+        let ranks = self.peers.iter().filter(is_fit).map(|peer| (!peer.has_given_way, peer.matched, peer.node_id));
+        let (_, _, target) = ranks.max()?;
+        let patience_ns = (2 * self.commit_times_ns.iter().min().unwrap_or(&0)).min(node.timing.patience_max_ns);
+        let until_ns = node.now_ns + node.timing.transfer_ns + patience_ns;
+        self.transfer_target = Some(Transfer { target, until_ns, is_sent: false });
+        self.hand_over(node);
+        Some(target)
+    }
+
+    fn hand_over(&mut self, node: &mut NodeState) {
+        let Some(Transfer { target, is_sent: false, .. }) = self.transfer_target else { return };
+        if find(&self.peers, target).is_some_and(|peer| peer.matched >= node.log.last_index()) {
+            self.transfer_target =
+                Some(Transfer { target, until_ns: node.now_ns + node.timing.transfer_ns, is_sent: true });
+            node.send(target, Body::TimeoutNow);
+        }
+    }
+
+    // Members
+
+    pub fn join(&mut self, node: &mut NodeState, learner: u64, slot: u8) -> bool {
+        if node.history.voters().contains(&learner) || usize::from(slot) >= node.configuration().slots {
+            return false;
+        }
+        if self.place_of(learner).is_none() {
+            self.peers.push(Progress::new(learner, node.log.last_index() + 1, node.now_ns, Some(slot)));
+            self.replicate(node, self.peers.len() - 1, true);
+        }
+        true
+    }
+
+    pub fn leave(&mut self, node: &NodeState, learner: u64) {
+        if !node.history.voters().contains(&learner) {
+            self.peers.retain(|peer| peer.node_id != learner);
+        }
+    }
+
+    fn replace_members(&mut self, node: &mut NodeState) {
+        if self.peers.iter().all(|peer| peer.slot.is_none()) {
+            return;
+        }
+        let is_settled = self.noop_index > 0 && node.commit >= self.noop_index.max(node.history.changed_at());
+        if !is_settled || !self.may_propose(node) {
+            return;
+        }
+        if let Some((kind, payload)) = next_change(node, &self.peers) {
+            self.append(node, kind, payload);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Tracks pending disk writes (saves), and records which entries are safely on disk.
+
+use std::collections::VecDeque;
+
+use super::messages::{Entry, HardState, Snapshot};
+
+/// Data to write to disk. The driver calls `synced(number)` once all of it is there.
+#[derive(Clone, Debug)]
+pub struct Save {
+    pub number: u64,
+    pub hard_state: Option<HardState>,
+    /// A snapshot from the leader, which replaces all previously saved entries.
+    pub snapshot: Option<Snapshot>,
+    /// These replace any existing entries at or after the first one's index.
+    pub entries: Vec<Entry>,
+}
+
+struct Pending {
+    number: u64,
+    /// The first and last index that the save writes, if it writes any.
+    range: Option<(u64, u64)>,
+    begun_ns: i64,
+}
+
+pub struct Saves {
+    /// All entries up to this index are on disk.
+    pub stable_index: u64,
+    /// The number of the last save that was handed to the driver.
+    pub given: u64,
+    /// The number of the last save that is on disk.
+    pub done: u64,
+    pending: VecDeque<Pending>,
+}
+
+impl Saves {
+    pub fn new(stable_index: u64) -> Self {
+        Saves { stable_index, given: 0, done: 0, pending: VecDeque::new() }
+    }
+
+    /// Return the age of the oldest pending write, or 0 if none is pending.
+    pub fn waited_ns(&self, now_ns: i64) -> i64 {
+        self.pending.front().map_or(0, |save| now_ns - save.begun_ns)
+    }
+
+    pub fn give(
+        &mut self,
+        hard_state: Option<HardState>,
+        snapshot: Option<Snapshot>,
+        entries: Vec<Entry>,
+        now_ns: i64,
+    ) -> Save {
+        self.given += 1;
+        let mut range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
+        if let Some(Snapshot { index, .. }) = snapshot {
+            range = Some((index, range.map_or(index, |(_, last)| index.max(last))));
+        }
+        if let Some((first, _)) = range {
+            self.stable_index = self.stable_index.min(first - 1);
+        }
+        self.pending.push_back(Pending { number: self.given, range, begun_ns: now_ns });
+        Save { number: self.given, hard_state, snapshot, entries }
+    }
+
+    pub fn synced(&mut self, number: u64) {
+        assert!(number <= self.given, "save {number} was never requested; the last one is {}", self.given);
+        self.done = self.done.max(number);
+        let count = self.pending.partition_point(|save| save.number <= number);
+        let written = self.pending.drain(..count).filter_map(|save| save.range).next_back();
+        let reached = written.map_or(self.stable_index, |(_, last)| last);
+        let overwritten = self.pending.iter().filter_map(|save| save.range);
+        self.stable_index = overwritten.fold(reached, |reached, (first, _)| reached.min(first - 1));
+    }
+}

@@ -1,0 +1,58 @@
+//! A data directory's identity file, which is written before any other file.
+
+use std::io;
+
+use super::directory::{Directory, OpenError, KEEP_NEWER, START_EMPTY};
+use crate::fields::{with_crc, without_crc, Fields, CRC_BYTES};
+use crate::formats_gen::{CLUSTER_ID_BYTES, IDENTITY_FILE, IDENTITY_HEAD_BYTES, IDENTITY_MAGIC};
+
+/// The start of the identity file of any release.
+pub const MAGIC_PREFIX: &[u8] = IDENTITY_MAGIC.split_at(IDENTITY_MAGIC.len() - 1).0;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Identity {
+    pub node_id: u64,
+    /// The id of the cluster that this node belongs to or has contacted, or nothing.
+    pub cluster_id: Vec<u8>,
+    pub has_log: bool,
+    pub log_id: u64,
+}
+
+/// Return a directory's identity, or None if the directory is new.
+pub fn read_identity(directory: &dyn Directory) -> Result<Option<Identity>, OpenError> {
+    if !directory.has(IDENTITY_FILE)? {
+        return Ok(None);
+    }
+    let (data, path) = (directory.read(IDENTITY_FILE)?, format!("{}/{IDENTITY_FILE}", directory.label()));
+    let is_whole = without_crc(&data).is_some();
+    let what = match data.strip_prefix(IDENTITY_MAGIC).and_then(decode) {
+        _ if is_whole && data.starts_with(MAGIC_PREFIX) && !data.starts_with(IDENTITY_MAGIC) => {
+            return Err(OpenError::Unusable(format!("{path} has the format of a newer release. {KEEP_NEWER}")));
+        }
+        Some(identity) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES && is_whole => return Ok(Some(identity)),
+        Some(_) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES => "is damaged",
+        _ => "has a wrong format",
+    };
+    Err(OpenError::Unusable(format!("{path} {what}, so the node has lost its identity. {START_EMPTY}")))
+}
+
+fn decode(data: &[u8]) -> Option<Identity> {
+    let mut fields = Fields(data);
+    let (node_id, log_id, has_cluster) = (fields.u64()?, fields.u64()?, fields.bool()?);
+    let cluster_id = Some(fields.take(CLUSTER_ID_BYTES)?).filter(|_| has_cluster).unwrap_or_default().into();
+    Some(Identity { node_id, cluster_id, has_log: fields.bool()?, log_id })
+}
+
+pub fn write_identity(directory: &dyn Directory, identity: &Identity) -> io::Result<()> {
+    let mut cluster_id = identity.cluster_id.clone();
+    cluster_id.resize(CLUSTER_ID_BYTES, 0);
+    let fields = [
+        IDENTITY_MAGIC,
+        &identity.node_id.to_be_bytes(),
+        &identity.log_id.to_be_bytes(),
+        &[u8::from(!identity.cluster_id.is_empty())],
+        &cluster_id,
+        &[identity.has_log.into()],
+    ];
+    directory.put(IDENTITY_FILE, &with_crc(fields.concat()))
+}

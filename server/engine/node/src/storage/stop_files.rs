@@ -1,0 +1,70 @@
+//! The files that keep a node from starting again. They are empty, so they fit on a full disk.
+
+use std::io;
+
+use super::directory::{Directory, OpenError, START_EMPTY};
+use crate::formats_gen::{RETIRED_FILE, STOPPED_COPIED_FILE, STOPPED_GAVE_WAY_FILE, STOPPED_REPLACED_FILE};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum StopFile {
+    Retired,
+    Replaced,
+    GaveWay,
+    Copied,
+}
+
+impl StopFile {
+    pub const ALL: [StopFile; 4] = [StopFile::Retired, StopFile::Replaced, StopFile::GaveWay, StopFile::Copied];
+
+    pub fn name(self) -> &'static str {
+        [RETIRED_FILE, STOPPED_REPLACED_FILE, STOPPED_GAVE_WAY_FILE, STOPPED_COPIED_FILE][self as usize]
+    }
+
+    /// Return why the node has stopped, and what to do about it.
+    pub fn reason(self) -> String {
+        let undo = |other| {
+            format!(
+                "Delete the file {} in the data directory only if all nodes of the {other} cluster are stopped for \
+                 good, and all leases that they granted have ended",
+                self.name()
+            )
+        };
+        match self {
+            StopFile::Retired => format!(
+                "this node has lost log entries that it had confirmed, probably because its data directory was set \
+                 back to an older copy. It may have forgotten votes too, so it can't continue. {START_EMPTY}"
+            ),
+            StopFile::Replaced => format!(
+                "this node's cluster was replaced with `ticketing-admin recover`, and the new cluster is in use. To \
+                 let this node join that cluster, move its data directory away and start it again. The recovery can \
+                 be undone if it was a mistake. {}",
+                undo("new")
+            ),
+            StopFile::GaveWay => format!(
+                "this node was recovered with `ticketing-admin recover`, but a node of the old cluster returned \
+                 before the new cluster was in use, so this node gave way. If the old cluster has a leader, move this \
+                 node's data directory away and start it again, so that it joins. Otherwise, the recovery can \
+                 continue. {}",
+                undo("old")
+            ),
+            StopFile::Copied => format!(
+                "this node ran in two processes at once, because its data directory was copied. Each may lack votes \
+                 and writes that the other confirmed, so neither can continue. {START_EMPTY}"
+            ),
+        }
+    }
+}
+
+pub fn write_stop_file(directory: &dyn Directory, file: StopFile) -> io::Result<()> {
+    directory.create(file.name(), 0)?;
+    directory.sync_directory()
+}
+
+pub fn refuse_if_stopped(directory: &dyn Directory) -> Result<(), OpenError> {
+    let names = directory.list()?;
+    let Some(file) = StopFile::ALL.into_iter().find(|file| names.iter().any(|name| name == file.name())) else {
+        return Ok(());
+    };
+    let state = if file == StopFile::Retired { "retired" } else { "stopped" };
+    Err(OpenError::Unusable(format!("data directory {} is {state}: {}", directory.label(), file.reason())))
+}

@@ -1,0 +1,277 @@
+//! Reads a write-ahead log, finds its end, and checks that it is complete.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::directory::{Directory, OpenError};
+use super::reader::Places;
+use super::records::{align, decode_record, record_bytes, Header, Mark, Place, Record};
+pub use super::segment::segment_name;
+use super::segment::Segment;
+use crate::formats_gen::{RECORD_HEAD_BYTES, SEGMENT_PREFIX};
+use crate::raft::messages::{Entry, HardState, Payload, BATCH};
+
+/// The end of a write-ahead log.
+#[derive(Clone, Copy, Default)]
+pub struct Position {
+    pub segment: u64,
+    /// The last record's end offset within the segment.
+    pub end: usize,
+    pub group: u64,
+    pub chain: u32,
+}
+
+/// The state rebuilt from the records read so far.
+#[derive(Default)]
+pub struct Replay {
+    pub hard_state: HardState,
+    pub mark: Option<Mark>,
+    /// The payloads of `BATCH` entries are evicted.
+    pub entries: Vec<Entry>,
+    pub places: Places,
+    /// The highest entry index in each segment.
+    pub highest: BTreeMap<u64, u64>,
+    /// The index of the last entry, which may be in a segment that was deleted.
+    pub last_index: u64,
+}
+
+impl Replay {
+    fn take(&mut self, record: Record, place: Place) -> Result<(), String> {
+        match record {
+            Record::Entry(entry) => return self.entry(entry, place),
+            Record::HardState(hard_state) => self.hard_state = hard_state,
+            Record::Mark(mark) => self.mark = Some(mark),
+            Record::Install(mark) => {
+                (self.mark, self.last_index, self.places) = (Some(mark), 0, Places::default());
+                self.entries.clear();
+                self.highest.values_mut().for_each(|highest| *highest = 0);
+            }
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, entry: Entry, place: Place) -> Result<(), String> {
+        if let (Some(first), Some(last)) = (self.entries.first(), self.entries.last()) {
+            let kept = entry.index.saturating_sub(first.index);
+            if kept > self.entries.len() as u64 {
+                return Err(format!("entry {} follows {} to {}", entry.index, first.index, last.index));
+            }
+            self.entries.truncate(kept as usize);
+        }
+        self.last_index = entry.index;
+        self.places.put(entry.index, place);
+        let highest = self.highest.entry(place.segment).or_default();
+        *highest = entry.index.max(*highest);
+        self.entries.push(entry);
+        Ok(())
+    }
+}
+
+/// Trailing bytes in the log that don't form a complete record.
+pub struct Torn {
+    pub segment: u64,
+    pub offset: usize,
+    pub length: usize,
+}
+
+#[derive(Default)]
+pub struct Recovered {
+    pub replay: Replay,
+    pub position: Position,
+    /// The size of the last segment; 0 if nothing was ever written.
+    pub segment_bytes: usize,
+    /// The start of the last group, and its bytes up to the end of its last complete record.
+    pub last_group: usize,
+    pub last_bytes: Vec<u8>,
+    pub torn: Vec<Torn>,
+    /// The segments of the log, in ascending order.
+    pub segments: Vec<u64>,
+    /// The segments that are unused, or left over from an interrupted deletion.
+    pub surplus: Vec<u64>,
+}
+
+enum Failure {
+    /// The offset of the damage in the current segment, and what it is.
+    Damaged(usize, String),
+    Io(io::Error),
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Failure::Io(error)
+    }
+}
+
+fn segments_of(directory: &dyn Directory) -> io::Result<Vec<u64>> {
+    let number_of =
+        |name: String| name.strip_prefix(SEGMENT_PREFIX)?.parse().ok().filter(|&it| segment_name(it) == name);
+    let mut numbers: Vec<u64> = directory.list()?.into_iter().filter_map(number_of).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+fn beginning(log_id: u64) -> Position {
+    Position { chain: log_id as u32, ..Position::default() }
+}
+
+/// Read the entire log. It is an error if any data before the last group is corrupt.
+pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, OpenError> {
+    let numbers = segments_of(directory)?;
+    let (mut headless, mut found) = (Vec::new(), None);
+    for &number in numbers.iter().rev() {
+        let mut segment = Segment::open(directory, number)?;
+        if let Some(last) = segment.last_header(log_id)? {
+            found = Some((segment, last));
+            break;
+        }
+        headless.push(Torn { segment: number, offset: 0, length: segment.end_of_data(0)? });
+    }
+    let oldest_of_several = headless.last().filter(|_| headless.len() > 1).map(|tail| tail.segment);
+    let mut torn: Vec<Torn> = headless.into_iter().filter(|tail| tail.length > 0).collect();
+    let Some((mut segment, last)) = found else {
+        if !matches!(numbers[..], [] | [1]) {
+            return Err(refusal(directory, numbers[0], 0, "the whole log is unreadable"));
+        }
+        return Ok(Recovered { position: beginning(log_id), torn, surplus: numbers, ..Recovered::default() });
+    };
+    if let Some(number) = oldest_of_several {
+        return Err(refusal(directory, number, 0, "the whole file is unreadable"));
+    }
+    if segment.is_closed(log_id)? {
+        let path = format!("{}/{}", directory.label(), segment_name(last.segment.saturating_add(1)));
+        let problem = format!("{path} is missing or unreadable, although the previous segment says that it exists");
+        return Err(OpenError::lost(problem));
+    }
+    let mut first = last.segment;
+    while first > 0 && numbers.binary_search(&(first - 1)).is_ok() {
+        first -= 1;
+    }
+    let (position, replay) = (beginning(log_id), Replay::default());
+    let mut reader = Reader { directory, log_id, replay, segment: first, position, is_begun: first == 1 };
+    let read = (first..last.segment).try_for_each(|number| reader.read_whole(number));
+    let (last_bytes, is_torn) = match read.and_then(|()| reader.read_last(&mut segment, &last)) {
+        Ok(found) => found,
+        Err(Failure::Damaged(offset, what)) => return Err(refusal(directory, reader.segment, offset, &what)),
+        Err(Failure::Io(error)) => return Err(error.into()),
+    };
+    let Reader { replay, position, .. } = reader;
+    if is_torn {
+        let length = segment.end_of_data(position.end)? - position.end;
+        torn.push(Torn { segment: last.segment, offset: position.end, length });
+    }
+    let (segments, surplus) = numbers.iter().partition(|number| (first..=last.segment).contains(number));
+    let (segment_bytes, last_group) = (segment.size, last.offset);
+    Ok(Recovered { replay, position, segment_bytes, last_group, last_bytes, torn, segments, surplus })
+}
+
+fn refusal(directory: &dyn Directory, segment: u64, offset: usize, what: &str) -> OpenError {
+    let path = format!("{}/{}", directory.label(), segment_name(segment));
+    OpenError::lost(format!(
+        "{path} is damaged at byte {offset} ({what}), and an interrupted write can't be the reason"
+    ))
+}
+
+/// Reads segments in order, and checks that no group is out of sequence.
+struct Reader<'a> {
+    directory: &'a dyn Directory,
+    log_id: u64,
+    replay: Replay,
+    segment: u64,
+    position: Position,
+    /// Whether `position` is known. If older segments were deleted, the first header supplies it.
+    is_begun: bool,
+}
+
+impl Reader<'_> {
+    /// Read a segment that is not the last. The next one's header says where its records end.
+    fn read_whole(&mut self, number: u64) -> Result<(), Failure> {
+        let mut segment = Segment::open(self.directory, number)?;
+        self.segment = number + 1;
+        let follower = self.header(&mut Segment::open(self.directory, number + 1)?, 0)?;
+        self.segment = number;
+        let mut offset = 0;
+        loop {
+            let stop = self.follow(&mut segment, offset)?.end().min(follower.previous_end);
+            self.records(&mut segment, stop)?;
+            if stop == follower.previous_end {
+                return Ok(());
+            }
+            offset = self.padding(&mut segment)?;
+        }
+    }
+
+    /// Read the last segment. Return the intact start of its last group, and whether an incomplete
+    /// write follows.
+    fn read_last(&mut self, segment: &mut Segment, last: &Header) -> Result<(Vec<u8>, bool), Failure> {
+        self.segment = last.segment;
+        let mut offset = 0;
+        while offset < last.offset {
+            let stop = self.follow(segment, offset)?.end();
+            self.records(segment, stop)?;
+            offset = self.padding(segment)?;
+        }
+        // The store writes this group again, so it must get the very bytes that were checked. After a failed
+        // sync, a second read could return others.
+        let end = self.header(segment, offset)?.end();
+        let mut group = segment.bytes(last.offset, end)?.to_vec();
+        let stop = self.follow(segment, offset)?.end();
+        let is_torn = match self.records(segment, stop).and_then(|()| self.padding(segment)) {
+            Ok(offset) => segment.end_of_data(offset)? > offset,
+            Err(Failure::Damaged(..)) => true,
+            Err(error) => return Err(error),
+        };
+        group.truncate(self.position.end - last.offset);
+        Ok((group, is_torn))
+    }
+
+    fn header(&self, segment: &mut Segment, offset: usize) -> Result<Header, Failure> {
+        let header = segment.header(offset, self.log_id)?;
+        header.ok_or_else(|| Failure::Damaged(offset, "the header of a group is invalid".into()))
+    }
+
+    /// Return the next group's header, if it continues the log.
+    fn follow(&mut self, segment: &mut Segment, offset: usize) -> Result<Header, Failure> {
+        let (header, size, held) = (self.header(segment, offset)?, segment.size, self.position);
+        if size != header.segment_bytes {
+            let what = format!("the file has {size} bytes instead of {}", header.segment_bytes);
+            return Err(Failure::Damaged(size.min(header.segment_bytes), what));
+        }
+        let follows = (held.group.checked_add(1), held.end, held.chain);
+        if self.is_begun && (Some(header.group), header.previous_end, header.chain) != follows {
+            return Err(Failure::Damaged(offset, "a group doesn't continue the previous one".into()));
+        }
+        if !std::mem::replace(&mut self.is_begun, true) {
+            self.replay.last_index = header.last_index;
+        }
+        self.position =
+            Position { segment: self.segment, end: header.begin(), group: header.group, chain: header.chain };
+        Ok(header)
+    }
+
+    /// Read a group's records up to offset `stop`.
+    fn records(&mut self, segment: &mut Segment, stop: usize) -> Result<(), Failure> {
+        let payload_of =
+            |kind, bytes: &[u8]| if kind == BATCH { Payload::evicted(bytes.len()) } else { bytes.to_vec().into() };
+        while self.position.end != stop {
+            let Position { end: offset, chain, .. } = self.position;
+            let changed = || Failure::Damaged(offset, "a record has changed".into());
+            let room = stop.min(segment.size).saturating_sub(offset);
+            let size = record_bytes(segment.bytes(offset, offset + room.min(RECORD_HEAD_BYTES))?);
+            let end = offset + size.filter(|&size| size <= room).ok_or_else(changed)?;
+            let (record, after) = decode_record(segment.bytes(offset, end)?, chain, payload_of).ok_or_else(changed)?;
+            let place = Place { segment: self.segment, offset: offset as u32, chain };
+            self.replay.take(record, place).map_err(|what| Failure::Damaged(end, what))?;
+            (self.position.end, self.position.chain) = (end, after);
+        }
+        Ok(())
+    }
+
+    /// Check the padding after a group, and return the next group's offset.
+    fn padding(&self, segment: &mut Segment) -> Result<usize, Failure> {
+        let end = self.position.end;
+        if segment.bytes(end, align(end))?.iter().any(|&byte| byte != 0) {
+            return Err(Failure::Damaged(end, "there is data between two groups".into()));
+        }
+        Ok(align(end))
+    }
+}

@@ -1,0 +1,96 @@
+//! Says that the server is ready: to scripts in the ready file, and to people in the log.
+
+use std::io;
+use std::path::Path;
+
+use ticketing_node::log::{Level, Value};
+
+use crate::cli::Failure;
+use crate::driver::core::Core;
+use crate::driver::Server;
+use crate::settings::values::{show_duration, Address};
+use crate::settings::Settings;
+use crate::VERSION;
+
+pub fn joined(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// Write the ready file and the banner.
+pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
+    let [listen, http_listen] = server.addresses();
+    let mode = if settings.data_dir.is_some() { "durable" } else { "memory" };
+    let is_new = server.core.node().is_some_and(|node| node.is_new);
+    let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
+        Address::Unix(path) => format!("ticketing+unix://{path}"),
+        address => format!("ticketing{}://{}", if settings.tls.is_some() { "s" } else { "" }, address.reachable()),
+    };
+    if let Some(path) = &settings.ready_file {
+        let lines = (listen.iter().map(|address| format!("listen={address}\n")))
+            .chain(http_listen.iter().map(|address| format!("http-listen={address}\n")));
+        write_whole(path, &format!("url={url}\n{}mode={mode}\npid={}\n", joined(lines, ""), std::process::id()))
+            .map_err(|error| {
+                format!("--ready-file must be a file that the server can write (got {path:?}: {error})")
+            })?;
+    }
+    let names = settings.access.secrets.iter().map(|secret| &secret.name);
+    let checks_clients = settings.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
+    let grace_ms = settings.limits.restart_grace_ms;
+    if settings.logs_json {
+        let mut fields = vec![
+            ("version", Value::text(VERSION)),
+            ("mode", Value::text(mode)),
+            ("engine", Value::text("ticketingd")),
+            ("url", Value::text(&url)),
+            ("listen", Value::list(&listen)),
+            ("restart_grace_s", Value::seconds(grace_ms * 1_000_000)),
+            ("secrets", Value::list(names)),
+            ("tls", Value::plain(settings.tls.is_some())),
+            ("client_certificates", Value::plain(checks_clients)),
+        ];
+        if let Some(path) = &settings.data_dir {
+            fields.extend([
+                ("data_dir", Value::text(&path.to_string_lossy())),
+                ("data_dir_is_new", Value::plain(is_new)),
+            ]);
+        }
+        server.log().always(Level::Info, "started", "", fields);
+        return Ok(());
+    }
+    let clients = listen.iter().map(|address| match settings.tls.is_some() && !address.is_unix() {
+        true if checks_clients => format!("{address} (TLS with client certificates)"),
+        true => format!("{address} (TLS)"),
+        false => format!("{address} (no TLS)"),
+    });
+    let grants = match grace_ms {
+        0 => "grants tickets at once".into(),
+        _ => format!("grants nothing for the first {}", show_duration(grace_ms)),
+    };
+    let secret = match settings.access.secrets.len() {
+        0 => "none: every program on this machine can take and release locks".into(),
+        _ => format!("set ({})", joined(names, ", ")),
+    };
+    let forgets = match &settings.data_dir {
+        Some(path) => format!("nothing; data is in {}", path.display()),
+        None => format!("tickets and queues; {grants}"),
+    };
+    let new = format!("\n{:13}the directory is new: the server knows no older tickets, and {grants}", "");
+    let rows = [
+        ("clients", joined(clients, ", ")),
+        ("url", url),
+        ("mode", format!("{mode}: a restart forgets {forgets}{}", if is_new { &new } else { "" })),
+        ("secret", secret),
+        ("metrics", http_listen.first().map_or("off".into(), |it| format!("http://{}/metrics", it.reachable()))),
+    ];
+    let rows = rows.map(|(name, value)| format!("  {name:<10} {value}\n"));
+    server.log().raw(format!("ticketingd {VERSION} is ready\n{}", rows.concat()));
+    Ok(())
+}
+
+/// Write a file in one step, so that no script reads half of it.
+fn write_whole(path: &Path, text: &str) -> io::Result<()> {
+    let mut part = path.as_os_str().to_owned();
+    part.push(".part");
+    let result = std::fs::write(&part, text).and_then(|()| std::fs::rename(&part, path));
+    result.inspect_err(|_| _ = std::fs::remove_file(&part))
+}

@@ -1,0 +1,27 @@
+//! The data directory on a real disk, and the threads that write to it.
+
+pub mod nesting;
+#[cfg(unix)]
+mod real_directory;
+pub mod writer;
+
+use std::sync::Arc;
+
+use ticketing_node::storage::directory::Directory;
+
+/// A directory that this process has locked, until it is dropped.
+pub struct Locked {
+    pub directory: Arc<dyn Directory>,
+    /// Returns whether the directory's path no longer leads to the log that is being written. Writes to the
+    /// open file would still succeed, but the next process wouldn't find them.
+    pub is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
+}
+
+#[cfg(unix)]
+pub use self::real_directory::lock;
+
+#[cfg(not(unix))]
+pub fn lock(_: &std::path::Path, _: bool) -> Result<Locked, ticketing_node::storage::directory::OpenError> {
+    let text = "--data-dir needs Linux or another Unix system".into();
+    Err(ticketing_node::storage::directory::OpenError::Unusable(text))
+}

@@ -1,0 +1,59 @@
+//! Keeps a mistyped path from creating an empty data directory next to the real data.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Component, Path, PathBuf};
+
+use ticketing_node::formats_gen::IDENTITY_FILE;
+use ticketing_node::storage::directory::OpenError;
+use ticketing_node::storage::identity::MAGIC_PREFIX;
+
+use crate::settings::as_written::for_shell;
+
+/// Return an error if `path` is inside or directly above another data directory.
+pub fn refuse_if_nested(path: &Path) -> Result<(), OpenError> {
+    if path.join(IDENTITY_FILE).symlink_metadata().is_ok() {
+        return Ok(());
+    }
+    // Either spelling can be the slip: through a link into a data directory, or out of one.
+    let absolute = std::path::absolute(path)?;
+    let (written, real) = (normalised(&absolute), real(&absolute));
+    let outer = [&written].into_iter().chain(&real).flat_map(|path| path.ancestors().skip(1)).map(Path::to_path_buf);
+    let mut inner: Vec<PathBuf> =
+        written.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    inner.sort();
+    let mut others =
+        outer.map(|other| ("inside", other)).chain(inner.into_iter().map(|other| ("directly above", other)));
+    let Some((place, other)) = others.find(|(_, other)| is_data_directory(other)) else { return Ok(()) };
+    Err(OpenError::Unusable(format!(
+        "no data directory is created at {}, because that is {place} the data directory {}. A server there would know \
+         no tickets, and could grant held keys again. To use the existing data, set --data-dir {}. If that data is no \
+         longer needed, move it somewhere else first",
+        path.display(),
+        other.display(),
+        for_shell(&other)
+    )))
+}
+
+/// Resolve each `..` in an absolute path without looking at links.
+fn normalised(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut normal, part| {
+        match part {
+            Component::ParentDir => _ = normal.pop(),
+            _ => normal.push(part),
+        }
+        normal
+    })
+}
+
+/// Resolve the links in an absolute path whose last part may not exist.
+fn real(path: &Path) -> Option<PathBuf> {
+    path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
+}
+
+fn is_data_directory(path: &Path) -> bool {
+    let (identity, mut start) = (path.join(IDENTITY_FILE), [0; MAGIC_PREFIX.len()]);
+    identity.is_file()
+        && File::open(identity).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && start == MAGIC_PREFIX
+}

@@ -1,0 +1,253 @@
+//! Writes to the log on a thread of its own. Saves that arrive during a sync share the next one.
+
+use std::io::{self, ErrorKind};
+use std::sync::mpsc::{channel, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use ticketing_node::cluster::values::{Compacted, File};
+use ticketing_node::raft::messages::{size_of_all, Snapshot};
+use ticketing_node::raft::saves::Save;
+use ticketing_node::raft::succession::Succession;
+use ticketing_node::storage::directory::Directory;
+use ticketing_node::storage::records::Mark;
+use ticketing_node::storage::replaced::write_replaced;
+use ticketing_node::storage::stop_files::{write_stop_file, StopFile};
+use ticketing_node::storage::store::{is_full, stage_snapshot, Store};
+
+use crate::driver::threads;
+
+/// A group takes no more saves once it has this size.
+const GROUP_BYTES: usize = 4 << 20;
+/// How often an idle writer checks that its log exists, and that a full disk has space again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the writer's threads tell the event loop.
+pub enum Event {
+    /// The number of the last save that is on disk, and how long the write took.
+    Synced(u64, Duration),
+    /// Why the log can't grow, or None if it can again.
+    Full(Option<Arc<io::Error>>),
+    /// Whether a snapshot was stored. If the disk is full, it isn't, and no entries are deleted.
+    SnapshotStored(Snapshot, bool),
+    WalBytes(u64),
+    /// The log was deleted or moved. Nothing more is written.
+    LogGone,
+    /// A write has failed, so the process must exit.
+    Failed(io::Error),
+}
+
+pub enum Job {
+    /// A save, and the file of its snapshot.
+    Write(Save, Option<File>),
+    NoteCluster(Vec<u8>),
+    /// On a full disk, this is written with the next snapshot.
+    NoteSuccession(Succession),
+    WriteStopFile(StopFile),
+    /// Make a staged snapshot the current one, and delete the log up to this entry.
+    Mark(Mark, u64),
+    /// Look at whether the disk is full.
+    Look,
+    /// Stop after the earlier jobs, and drop this.
+    Close(Sender<()>),
+}
+
+/// What all threads of a writer use.
+struct Shared {
+    directory: Arc<dyn Directory>,
+    is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
+    tell: Box<dyn Fn(Event) + Send + Sync>,
+    /// Snapshots with the same index have the same file name, so only one is written at a time.
+    staging: Mutex<()>,
+}
+
+impl Shared {
+    fn check_log(&self) -> io::Result<()> {
+        if (self.is_gone)() {
+            return Err(ErrorKind::NotFound.into());
+        }
+        Ok(())
+    }
+
+    fn fail(&self, error: io::Error) {
+        // While a directory is being deleted, any of its files may be the first to go missing.
+        let is_gone = error.kind() == ErrorKind::NotFound || (self.is_gone)();
+        (self.tell)(if is_gone { Event::LogGone } else { Event::Failed(error) });
+    }
+
+    fn while_staging<T>(&self, write: impl FnOnce() -> T) -> T {
+        let _alone = self.staging.lock().expect("no panic in another thread");
+        write()
+    }
+}
+
+pub struct Writer {
+    jobs: Sender<Job>,
+    shared: Arc<Shared>,
+    /// Each thread that stages a snapshot has a clone of the sender, so the receiver shows when all have ended.
+    stagers: (Sender<()>, Receiver<()>),
+}
+
+impl Writer {
+    /// Start the thread. It calls `is_gone` before each write, and now and then if it is idle.
+    pub fn start(
+        mut store: Store,
+        is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
+        tell: impl Fn(Event) + Send + Sync + 'static,
+    ) -> Self {
+        let (jobs, queued) = channel();
+        let shared = Arc::new(Shared {
+            directory: store.directory().clone(),
+            is_gone,
+            tell: Box::new(tell),
+            staging: Mutex::default(),
+        });
+        let wake = jobs.clone();
+        store.in_background = Box::new(move |task| {
+            let wake = wake.clone();
+            let thread = threads::start("segment", move || {
+                task();
+                _ = wake.send(Job::Look);
+            });
+            Box::new(move || _ = thread.join())
+        });
+        let mut thread =
+            Thread { store, shared: shared.clone(), queued, was_full: false, unwritten: None, measured: None };
+        threads::start("wal", move || thread.run().unwrap_or_else(|error| thread.shared.fail(error)));
+        Writer { jobs, shared, stagers: channel() }
+    }
+
+    /// Queue a job. If the writer has failed, the job is dropped.
+    pub fn put(&self, job: Job) {
+        _ = self.jobs.send(job);
+    }
+
+    /// Store a snapshot of this node. Another thread writes the file, so that the log doesn't wait.
+    pub fn put_snapshot(&self, Compacted { snapshot, file, base_index }: Compacted) {
+        let (jobs, shared, running) = (self.jobs.clone(), self.shared.clone(), self.stagers.0.clone());
+        threads::start("snapshot", move || {
+            let stage = || stage_snapshot(&*shared.directory, snapshot.clone(), &file);
+            match shared.check_log().and_then(|()| shared.while_staging(stage)) {
+                Ok(mark) => _ = jobs.send(Job::Mark(mark, base_index)),
+                Err(error) if is_temporary(&error) => (shared.tell)(Event::SnapshotStored(snapshot, false)),
+                Err(error) => shared.fail(error),
+            }
+            drop(running);
+        });
+    }
+
+    /// Finish all queued writes. Return false if that takes longer than `timeout`.
+    pub fn close(&mut self, timeout: Duration) -> bool {
+        let (until, (done, is_done)) = (Instant::now() + timeout, channel());
+        let has_ended = |receiver: Receiver<()>| {
+            receiver.recv_timeout(until.saturating_duration_since(Instant::now()))
+                == Err(RecvTimeoutError::Disconnected)
+        };
+        // A snapshot that is being written must still get its mark.
+        let (running, stagers) = std::mem::replace(&mut self.stagers, channel());
+        drop(running);
+        let are_staged = has_ended(stagers);
+        self.put(Job::Close(done));
+        are_staged && has_ended(is_done)
+    }
+}
+
+fn is_temporary(error: &io::Error) -> bool {
+    /// `ENFILE` and `EMFILE`, on which Linux, macOS and the BSDs agree.
+    const OUT_OF_DESCRIPTORS: [Option<i32>; 2] = [Some(23), Some(24)];
+    is_full(error) || OUT_OF_DESCRIPTORS.contains(&error.raw_os_error())
+}
+
+struct Thread {
+    store: Store,
+    shared: Arc<Shared>,
+    queued: Receiver<Job>,
+    was_full: bool,
+    unwritten: Option<Succession>,
+    /// When the size of the log was last reported.
+    measured: Option<Instant>,
+}
+
+impl Thread {
+    fn run(&mut self) -> io::Result<()> {
+        self.store.prepare();
+        let mut next = None;
+        loop {
+            self.report();
+            match next.take().map_or_else(|| self.wait(), Ok)? {
+                Job::Write(save, install) => next = self.write(save, install)?,
+                Job::NoteCluster(cluster_id) => self.store.note_cluster(cluster_id)?,
+                Job::NoteSuccession(succession) => {
+                    self.unwritten = Some(succession);
+                    self.write_succession().or_else(|error| is_temporary(&error).then_some(()).ok_or(error))?;
+                }
+                Job::WriteStopFile(file) => write_stop_file(&*self.shared.directory, file)?,
+                Job::Mark(mark, base_index) => {
+                    let snapshot = mark.snapshot.clone();
+                    self.write_succession()?;
+                    self.store.mark_snapshot(mark)?;
+                    self.store.drop_below(base_index)?;
+                    (self.shared.tell)(Event::SnapshotStored(snapshot, true));
+                }
+                Job::Look => {}
+                Job::Close(_done) => return Ok(()),
+            }
+        }
+    }
+
+    fn wait(&mut self) -> io::Result<Job> {
+        self.queued.recv_timeout(RETRY_INTERVAL).or_else(|_| {
+            self.shared.check_log()?;
+            if self.store.shortage().is_some() {
+                self.store.prepare();
+            }
+            Ok(Job::Look)
+        })
+    }
+
+    fn report(&mut self) {
+        let shortage = self.store.shortage();
+        if std::mem::replace(&mut self.was_full, shortage.is_some()) != shortage.is_some() {
+            (self.shared.tell)(Event::Full(shortage));
+        }
+        if self.measured.is_none_or(|measured| measured.elapsed() >= MEASURE_INTERVAL) {
+            self.measured = Some(Instant::now());
+            if let Ok(bytes) = self.store.reader().wal_bytes() {
+                (self.shared.tell)(Event::WalBytes(bytes));
+            }
+        }
+    }
+
+    /// Write all queued saves as one group. Return the job that ended the group, if any.
+    fn write(&mut self, first: Save, install: Option<File>) -> io::Result<Option<Job>> {
+        let (mut size, mut number) = (size_of_all(&first.entries), first.number);
+        let (mut saves, mut next) = (vec![first], None);
+        while size < GROUP_BYTES && next.is_none() {
+            match self.queued.try_recv() {
+                Ok(Job::Write(save, None)) => {
+                    (size, number) = (size + size_of_all(&save.entries), save.number);
+                    saves.push(save);
+                }
+                Ok(other) => next = Some(other),
+                Err(_) => break,
+            }
+        }
+        let begun = Instant::now();
+        self.shared.check_log()?;
+        match install {
+            None => self.store.write(&saves, None)?,
+            Some(file) => self.shared.while_staging(|| self.store.write(&saves, Some(&file)))?,
+        }
+        (self.shared.tell)(Event::Synced(number, begun.elapsed()));
+        Ok(next)
+    }
+
+    fn write_succession(&mut self) -> io::Result<()> {
+        if let Some(succession) = &self.unwritten {
+            write_replaced(&*self.shared.directory, succession)?;
+        }
+        self.unwritten = None;
+        Ok(())
+    }
+}

@@ -1,0 +1,179 @@
+//! Tells operators why a node isn't ready or is paused, and logs trouble with its disk.
+
+use std::io;
+
+use ticketing_node::cluster::founding::is_founding_pause;
+use ticketing_node::cluster::node::ClusterNode;
+use ticketing_node::cluster::serving::DISK_FULL;
+use ticketing_node::log::{Fields, Level, Value};
+use ticketing_node::storage::store::is_full;
+use ticketing_node::{explain, SECOND};
+use ticketing_table::table::MS;
+
+use super::socket::Socket;
+
+type Node = ClusterNode<Socket>;
+
+/// A disk is reported as slow if a write takes this long.
+const SLOW_SYNC_NS: u64 = 500 * MS;
+/// How long a disk counts as slow after one slow write.
+const SLOW_FOR_NS: u64 = 10 * SECOND;
+const SLOW_AGAIN_NS: u64 = 60 * SECOND;
+
+/// The state after the log has gone.
+struct Gone {
+    /// When all its leases have ended.
+    restart_at_ns: u64,
+    is_logged: bool,
+}
+
+pub struct NodeWatch {
+    /// The data directory, as it is shown.
+    pub path: String,
+    slow_until_ns: u64,
+    log_slow_from_ns: u64,
+    gone: Option<Gone>,
+}
+
+/// Return the time for which grants remain paused.
+fn grants_held_ns(node: &Node, now: u64) -> u64 {
+    node.replica().table.grace_until.unwrap_or(0).saturating_sub(node.cluster_time(now))
+}
+
+/// Return whether grants are paused because of a restore or recovery, and not because of a founding.
+pub fn is_restore_pause(node: &Node) -> bool {
+    node.replica().table.grace_until.is_none_or(|until_ns| !is_founding_pause(until_ns))
+        || grants_held_ns(node, node.raft().now_ns as u64) == 0
+}
+
+fn waited_ns(node: &Node, now: u64) -> u64 {
+    node.raft().saves.waited_ns(now as i64).max(0) as u64
+}
+
+impl NodeWatch {
+    pub fn new(path: String) -> Self {
+        NodeWatch { path, slow_until_ns: 0, log_slow_from_ns: 0, gone: None }
+    }
+
+    pub fn path_field(&self) -> Fields {
+        vec![("path", Value::text(&self.path))]
+    }
+
+    pub fn not_ready(&self, node: &Node, now: u64) -> Option<String> {
+        let raft = node.raft();
+        if let Some(gone) = &self.gone {
+            Some(self.gone_text(gone.restart_at_ns, now))
+        } else if raft.named_leader(raft.now_ns).is_none() {
+            let is_slow = now < self.slow_until_ns || waited_ns(node, now) >= SLOW_SYNC_NS;
+            Some(format!("no leader is known{}", if is_slow { "; this node's disk is slow" } else { "" }))
+        } else if raft.is_full {
+            Some(node.serving.mode.full_cause.clone())
+        } else if waited_ns(node, now) >= raft.timing.sync_dead_ns as u64 {
+            Some(format!("the disk has not finished a write in {} s", raft.timing.sync_dead_ns as f64 / 1e9))
+        } else {
+            node.why_not_ready()
+        }
+    }
+
+    /// Warn that the node has started without data, which may be a mistake.
+    pub fn log_new_directory(&self, node: &mut Node) {
+        let text =
+            "the data directory is new, so this server knows no older tickets; if you expected data, check --data-dir";
+        node.serving.log.always(Level::Warning, "new_data_dir", text, self.path_field());
+    }
+
+    /// Warn if grants are paused.
+    pub fn log_pause(&self, node: &mut Node, now: u64) {
+        let left_ns = grants_held_ns(node, now);
+        if left_ns > 0 {
+            let since = if is_restore_pause(node) { "the restore or recovery" } else { "the data was created" };
+            let text = format!(
+                "nothing is granted for {:.0} s, because leases from before {since} may still be running; to wait \
+                 less, stop all nodes and run `ticketing-admin recover` with a shorter --restart-grace",
+                left_ns as f64 / 1e9
+            );
+            node.serving.log.always(Level::Warning, "grants_held", &text, vec![("left_s", Value::seconds(left_ns))]);
+        }
+    }
+
+    /// Record that the log is gone. Until `check` knows better, any lease may be running.
+    pub fn log_gone(&mut self, node: &Node, now: u64) {
+        let longest_ns = (node.replica().table.limits.max_lease_ms() * MS).max(grants_held_ns(node, now));
+        self.gone.get_or_insert(Gone { restart_at_ns: now + longest_ns, is_logged: false });
+    }
+
+    fn gone_text(&self, restart_at_ns: u64, now: u64) -> String {
+        let text = format!("the data directory {} was deleted or moved, so all requests are refused", self.path);
+        match restart_at_ns.saturating_sub(now).div_ceil(SECOND) {
+            0 => format!("{text}; all leases have ended, so the server can be restarted now"),
+            // The path may now hold an earlier copy of the directory, which no restart grace pauses.
+            left_s => format!(
+                "{text}; a restart forgets tickets that are still held, so wait {left_s} s until their leases have \
+                 ended, and only then restart"
+            ),
+        }
+    }
+
+    /// Record how long a write took.
+    pub fn synced(&mut self, node: &mut Node, took_ns: u64, now: u64) {
+        if took_ns >= SLOW_SYNC_NS {
+            self.slow_until_ns = now + SLOW_FOR_NS;
+            self.log_slow_disk(node, took_ns, &format!("took {:.1} s to sync", took_ns as f64 / 1e9), now);
+        }
+    }
+
+    /// Log that the log can't grow because of an error, or that it can. Return the cause.
+    pub fn full(&self, node: &mut Node, shortage: Option<&io::Error>, now: u64) -> String {
+        let (mut cause, mut level) = (DISK_FULL.into(), Level::Error);
+        let text = match shortage {
+            Some(error) if is_full(error) => "there is no disk space left for the log".into(),
+            Some(error) => {
+                cause = format!("no log file can be created ({})", explain(error));
+                format!("no log file can be created in {}: {}", self.path, explain(error))
+            }
+            None => {
+                level = Level::Info;
+                let was_full = node.serving.mode.full_cause == DISK_FULL;
+                if was_full { "there is disk space for the log again" } else { "the log can grow again" }.into()
+            }
+        };
+        node.serving.log.limited(now, level, "disk_full", &text, || vec![("full", Value::plain(shortage.is_some()))]);
+        cause
+    }
+
+    /// Look at the node after a turn.
+    pub fn check(&mut self, node: &mut Node, now: u64) {
+        let (raft, waited_ns) = (node.raft(), waited_ns(node, now));
+        match &mut self.gone {
+            None if waited_ns >= raft.timing.sync_hangs_ns as u64 => {
+                let what = format!("has not finished a write after {:.1} s", waited_ns as f64 / 1e9);
+                self.log_slow_disk(node, waited_ns, &what, now);
+            }
+            Some(gone) if !gone.is_logged && node.replica().index >= raft.commit => {
+                let table = &node.replica().table;
+                if node.replica().index >= raft.stable_index() {
+                    let ends = table.tickets.iter().map(|(ticket, _)| table.lease_end(ticket));
+                    let end_ns = ends.chain(table.grace_until).max().unwrap_or(0);
+                    gone.restart_at_ns = now + end_ns.saturating_sub(raft.cluster_time(now as i64));
+                }
+                gone.is_logged = true;
+                let restart_at_ns = gone.restart_at_ns;
+                node.serving.log.always(
+                    Level::Error,
+                    "data_dir_gone",
+                    &self.gone_text(restart_at_ns, now),
+                    self.path_field(),
+                );
+            }
+            _ => {}
+        }
+    }
+
+    fn log_slow_disk(&mut self, node: &mut Node, took_ns: u64, what: &str, now: u64) {
+        if now >= self.log_slow_from_ns {
+            self.log_slow_from_ns = now + SLOW_AGAIN_NS;
+            let text = format!("the disk of {} {what}; give --data-dir a faster or dedicated disk", self.path);
+            node.serving.log.always(Level::Warning, "slow_disk", &text, vec![("sync_s", Value::seconds(took_ns))]);
+        }
+    }
+}

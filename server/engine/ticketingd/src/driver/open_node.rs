@@ -1,0 +1,108 @@
+//! Creates a node from its data directory.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use ticketing_node::cluster::node::{ClusterNode, Surroundings};
+use ticketing_node::cluster::snapshot_file;
+use ticketing_node::cluster::successor::stored_succession;
+use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
+use ticketing_node::explain;
+use ticketing_node::log::Log;
+use ticketing_node::storage::directory::{Directory, OpenError, KEEP_NEWER};
+use ticketing_node::storage::stop_files::refuse_if_stopped;
+use ticketing_node::storage::store::{Opened, Sizes, Store};
+use ticketing_node::storage::untouched_directory::UntouchedDirectory;
+use ticketing_table::table::TABLE_VERSION;
+
+use super::disk::{self, nesting};
+use super::socket::Socket;
+use super::system::{clock_ns, random, unix_ms};
+use crate::cli::Failure;
+use crate::settings::Settings;
+
+pub struct OpenedNode {
+    pub store: Store,
+    pub node: ClusterNode<Socket>,
+    /// Whether the directory had no log.
+    pub is_new: bool,
+}
+
+/// Load a node from its data directory, or create a new one.
+pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Log) -> Result<OpenedNode, OpenError> {
+    let (label, draw) = (directory.label().to_owned(), || u64::from_be_bytes(random()));
+    refuse_if_stopped(&*directory)?;
+    let mut opened = Store::open(directory, &mut { draw }, Sizes::default())?;
+    let succession = stored_succession(&mut opened)?;
+    let Opened { store, restored, snapshot_file } = opened;
+    let is_new = restored.entries.is_empty() && snapshot_file.is_none();
+    let node = succession.and_then(|succession| {
+        let place = NodeSettings {
+            slot: 0,
+            node_id: store.identity.node_id,
+            cluster_id: store.identity.cluster_id.clone(),
+            is_durable_alone: true,
+            addresses: vec![settings.listen[0].to_string().into()],
+            failover_grace_ms: settings.failover_grace_ms,
+            table_version: TABLE_VERSION,
+            restart_grace_ms: settings.limits.restart_grace_ms,
+            succession,
+            timing: Default::default(),
+            windows: Default::default(),
+            // No follower will ask for an entry that has been applied.
+            policy: SnapshotPolicy { cached_bytes: 0, ..SnapshotPolicy::default() },
+        };
+        let (limits, secrets) = (settings.limits, settings.access.secrets.clone());
+        let surroundings = Surroundings {
+            limits,
+            secrets,
+            log,
+            jitter: Box::new(draw),
+            ids: Box::new(draw),
+            wall_ms: Box::new(unix_ms),
+        };
+        ClusterNode::new(place, restored, snapshot_file.as_deref(), surroundings, clock_ns())
+    });
+    let newer = || OpenError::Unusable(format!("data directory {label} is from a newer release. {KEEP_NEWER}"));
+    let node = match node {
+        Ok(node) if node.table_versions().0 > TABLE_VERSION => return Err(newer()),
+        Ok(node) => node,
+        Err(_) if snapshot_file.is_some_and(|file| snapshot_file::is_newer(&file)) => return Err(newer()),
+        Err(problem) => {
+            return Err(OpenError::lost(format!("the snapshot in data directory {label} can't be used: {problem}")))
+        }
+    };
+    match node.raft().configuration().slots {
+        0 | 1 => Ok(OpenedNode { store, node, is_new }),
+        slots => Err(OpenError::Unusable(format!(
+            "data directory {label} belongs to a cluster of {slots}, not to a server without a cluster. Start it with \
+             ticketing-server, and that cluster's --cluster and --slot"
+        ))),
+    }
+}
+
+/// Test whether a node would start from this directory, without creating or changing anything.
+pub fn check(settings: &Settings, path: &Path) -> Result<(), Failure> {
+    let check = || {
+        if !path.exists() {
+            return nesting::refuse_if_nested(path);
+        }
+        let untouched = UntouchedDirectory::new(disk::lock(path, true)?.directory)?;
+        open_node(settings, Arc::new(untouched), Log::silent()).map(drop)
+    };
+    check().map_err(|error| failure(path, error))
+}
+
+/// Return how the command fails if the directory at `path` can't be opened.
+pub fn failure(path: &Path, error: OpenError) -> Failure {
+    let start = format!("data directory {} can't be read or written", path.display());
+    match error {
+        OpenError::Unusable(text) => Failure::DataDir(text),
+        OpenError::Io(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => {
+            let advice = "change its owner or its mode, or set another --data-dir";
+            Failure::DataDir(format!("{start} by this user: {}; {advice}", explain(&error)))
+        }
+        OpenError::Io(error) => Failure::Disk(format!("{start}: {}", explain(&error))),
+    }
+}
