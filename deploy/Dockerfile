@@ -14,7 +14,9 @@ ENV CARGO_HOME=/usr/local/cargo \
 COPY engine/Cargo.toml engine/Cargo.lock engine/pyproject.toml engine/README.md engine/LICENSE /source/engine/
 COPY engine/table /source/engine/table
 COPY engine/python /source/engine/python
-# Cargo reads every member of the workspace, but does not compile this one.
+# Cargo reads every member of the workspace, but does not compile these.
+COPY engine/node /source/engine/node
+COPY engine/sim /source/engine/sim
 COPY engine/ticketingd /source/engine/ticketingd
 RUN python -m venv --without-pip /opt/ticketing \
     && pip --python /opt/ticketing/bin/python install --no-cache-dir /source/engine

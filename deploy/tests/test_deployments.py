@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -92,6 +93,12 @@ def test_hadolint_accepts_the_dockerfile() -> None:
         pytest.skip("hadolint is missing: https://github.com/hadolint/hadolint")
     done = subprocess.run(["hadolint", DEPLOY / "Dockerfile"], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout
+
+
+def test_the_build_stage_has_every_member_of_the_rust_workspace() -> None:
+    manifest = tomllib.loads((DEPLOY.parent / "server/engine/Cargo.toml").read_text())
+    copied = re.findall(r"(?m)^COPY engine/(\w+) ", (DEPLOY / "Dockerfile").read_text())
+    assert sorted(copied) == sorted(manifest["workspace"]["members"])
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ PLACES = (
     (SOURCE, '__version__ = "'),
     ("*pyproject.toml", '^version = "'),
     ("clients/rust/*Cargo.toml", '^version = "'),
-    ("server/*Cargo.toml", r'^(?:ticketing-table = \{ )?version = "'),
+    ("server/*Cargo.toml", r'^(?:ticketing-[\w-]+ = \{ )?version = "'),
     ("*Cargo.lock", r'^name = "ticketing[\w-]*"\nversion = "'),
     ("clients/python/src/ticketing/_options.py", '__version__ = "'),
     ("clients/go/options.go", 'Version = "'),
