@@ -120,6 +120,7 @@ nav:
       - docs/operate/secrets.md
       - docs/operate/tls.md
       - docs/operate/upgrade.md
+      - docs/operate/move.md
       - docs/operate/nodes.md
       - docs/operate/grow.md
       - docs/operate/backup.md

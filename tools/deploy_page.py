@@ -25,6 +25,8 @@ DEPLOY = ROOT / "deploy"
 DAEMON_SETTINGS = ROOT / "server/engine/ticketingd/src/settings/table.rs"
 DAEMON_DOCKERFILE = DEPLOY / "Dockerfile.ticketingd"
 _FROM_THE_FORM = ("build", "image", "pull_policy", "environment", "mem_limit", "ports", "volumes")
+_NOT_FOR_THE_DAEMON = ("data-dir", "failover-grace", "admin-")
+"""How the names of the settings begin that the form never gives to ticketingd."""
 
 
 def field_of(setting: Setting) -> dict[str, object] | None:
@@ -61,6 +63,12 @@ def image_of(dockerfile: Path) -> dict[str, str]:
     ).groupdict()
 
 
+def daemon_settings() -> list[str]:
+    """Return ticketingd's settings for the form: those of memory mode, without administration."""
+    names = re.findall(r'setting\(\s*"([\w-]+)"', DAEMON_SETTINGS.read_text("utf-8"))
+    return [name for name in names if not name.startswith(_NOT_FOR_THE_DAEMON)]
+
+
 def script() -> str:
     """Return the contents of the generated file."""
     unit = DEPLOY / "systemd/ticketing.service"
@@ -85,7 +93,7 @@ def script() -> str:
         "clusterKeepalive": f"{constants.KEEPALIVE_S_CLUSTER}s",
         "settings": [field for setting in SETTINGS if (field := field_of(setting))],
         "daemon": {
-            "settings": re.findall(r'setting\(\s*"([\w-]+)"', DAEMON_SETTINGS.read_text("utf-8")),
+            "settings": daemon_settings(),
             "image": image_of(DAEMON_DOCKERFILE),
         },
         "image": image_of(DEPLOY / "Dockerfile"),

@@ -174,7 +174,7 @@ const GROUPS = [
         type: "radio",
         initial: "durable",
         options: [
-          ["memory", "ticketingd", "One small binary. A restart forgets all tickets."],
+          ["memory", "In memory", "Runs ticketingd. A restart forgets all tickets."],
           ["durable", "Durable server", "Survives crashes and power failures."],
           ["3", "Three nodes", "Survives the loss of one node."],
           ["5", "Five nodes", "Survives the loss of two nodes."],
