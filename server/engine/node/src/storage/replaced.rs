@@ -3,7 +3,7 @@
 use std::io;
 
 use super::directory::Directory;
-use crate::fields::{with_crc, without_crc};
+use crate::fields::{with_crc, without_crc, CRC_BYTES};
 use crate::formats_gen::REPLACED_FILE;
 use crate::raft::succession::Succession;
 
@@ -17,5 +17,7 @@ pub fn read_replaced(directory: &dyn Directory) -> io::Result<Option<Result<Succ
         return Ok(None);
     }
     let data = directory.read(REPLACED_FILE)?;
-    Ok(Some(without_crc(&data).ok_or_else(|| "its checksum doesn't match".into()).and_then(Succession::decode)))
+    // A file that is too short for a checksum and has only zeros is cut short, as it is in Python.
+    let body = without_crc(&data).or([0; CRC_BYTES].starts_with(&data).then_some(&[]));
+    Ok(Some(body.ok_or_else(|| "its checksum doesn't match".into()).and_then(Succession::decode)))
 }
