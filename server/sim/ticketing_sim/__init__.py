@@ -8,7 +8,10 @@ substitute its own.
 - `schedule`: the event queue and the machines' clocks.
 - `disk`, `network`: disks and networks that lose, delay, duplicate and corrupt data.
 - `process`: the base class of all simulated programs, which can be suspended and killed.
-- `standalone_host`, `cluster_host`: servers.
+- `standalone_host`, `cluster_host`, `disk_writer`: servers.
+- `node_view`, `python_node`, `native_node`: what a host knows of its node, and both kinds of node.
+- `program`, `variant`: the choice between them.
+- `lockstep`, `twin_store`, `difference`: compare the Rust Raft core and store with Python's.
 - `client`, `jobs`, `client_v3`: clients, and the programs that use them.
 - `faults`, `cluster_faults`: random faults, which are repaired after a while.
 - `beliefs`, `table_checks`, `ledger`, `raft_checks`: invariant checks.

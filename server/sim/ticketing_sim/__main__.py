@@ -19,7 +19,8 @@ from ticketing_sim.runs import (
     replay_command,
     report,
 )
-from ticketing_sim.world import ENGINES
+from ticketing_sim.variant import NATIVE_SHARES, Variant
+from ticketing_sim.world import SIZES, size_of
 
 
 def main(arguments: list[str]) -> int:
@@ -36,23 +37,41 @@ def main(arguments: list[str]) -> int:
     )
     parser.add_argument(
         "--engine",
-        choices=ENGINES,
+        choices=NATIVE_SHARES,
         default="python",
         help="which lock table the servers use (python)",
+    )
+    parser.add_argument(
+        "--node",
+        choices=NATIVE_SHARES,
+        default="python",
+        help="whether a server with a disk is the Python node or the Rust node (python)",
+    )
+    parser.add_argument(
+        "--lockstep", action="store_true", help="compare each Python Raft core with a Rust core"
+    )
+    parser.add_argument(
+        "--size",
+        type=int,
+        action="append",
+        choices=sorted(set(SIZES)),
+        help="run only the seeds with this many nodes; 0 is memory mode, and 1 a durable server",
     )
     parser.add_argument("--bugs", action="store_true", help="find the planted bugs")
     parser.add_argument("--share", default="1/1", help="with --bugs: the K-th of N shares, K/N")
     parser.add_argument("--bug", help="with --bugs: only this bug")
     chosen = parser.parse_args(arguments)
-    if chosen.engine != "python":
-        if chosen.bugs:
-            parser.error("--bugs only works with --engine python")
-        if find_spec("ticketing_engine") is None:
-            parser.error(f"--engine {chosen.engine} needs the package in server/engine")
+    variant = Variant(chosen.engine, chosen.node, chosen.lockstep)
+    if chosen.bugs and (variant.engine, variant.node) != ("python", "python"):
+        parser.error("--bugs only works with --engine python and --node python")
+    if variant.engine != "python" and find_spec("ticketing_engine") is None:
+        parser.error(f"--engine {variant.engine} needs the package in server/engine")
+    if variant.needs_rust_node and find_spec("ticketing_native") is None:
+        parser.error("--node and --lockstep need the Rust node; install Rust, and use ./nox -s sim")
     if chosen.bugs:
-        return bugs.find_all(chosen.share, chosen.bug)
+        return bugs.find_all(chosen.share, chosen.bug, is_lockstep=variant.lockstep)
     if chosen.seed is not None:
-        return _one(chosen.seed, chosen.simulated, chosen.trace, chosen.engine)
+        return _one(chosen.seed, chosen.simulated, chosen.trace, variant)
     chosen_seeds = seeds.of_ci()
     if chosen.seconds is not None:
         chosen_seeds = seeds.until(time.monotonic() + chosen.seconds, seeds.of_chance())
@@ -60,16 +79,20 @@ def main(arguments: list[str]) -> int:
         chosen_seeds = islice(seeds.of_chance(), chosen.random)
     elif chosen.seeds is not None:
         chosen_seeds = iter(range(chosen.first, chosen.first + chosen.seeds))
-    is_ci = chosen.seconds is chosen.random is chosen.seeds is None
-    return _several(chosen_seeds, chosen.simulated, chosen.engine, must_be_rare=is_ci)
+    if chosen.size:
+        chosen_seeds = (seed for seed in chosen_seeds if size_of(seed) in chosen.size)
+    # Other nodes play a seed differently, so the fixed seeds may then miss a rare event.
+    is_ci = chosen.seconds is chosen.random is chosen.seeds is chosen.size is None
+    is_ci = is_ci and variant.node == "python"
+    return _several(chosen_seeds, chosen.simulated, variant, must_be_rare=is_ci)
 
 
-def _one(seed: int, simulated: float, path: str | None, engine: str) -> int:
+def _one(seed: int, simulated: float, path: str | None, variant: Variant) -> int:
     if path is None:
-        outcome = play(seed, simulated, None, engine)
+        outcome = play(seed, simulated, None, variant)
     else:
         with open(path, "w", encoding="utf-8") as trace:
-            outcome = play(seed, simulated, trace, engine)
+            outcome = play(seed, simulated, trace, variant)
     report([outcome])
     print(f"trace {outcome.digest:08x}")
     if outcome.failure:
@@ -77,15 +100,17 @@ def _one(seed: int, simulated: float, path: str | None, engine: str) -> int:
     return bool(outcome.failure)
 
 
-def _several(numbers: Iterator[int], simulated: float, engine: str, *, must_be_rare: bool) -> int:
+def _several(
+    numbers: Iterator[int], simulated: float, variant: Variant, *, must_be_rare: bool
+) -> int:
     outcomes: list[Outcome] = []
     failed = 0
-    for outcome in play_all(numbers, simulated, engine):
+    for outcome in play_all(numbers, simulated, variant):
         outcomes.append(outcome)
         if outcome.failure:
             failed += 1
             print(f"seed {outcome.seed}: {outcome.failure}")
-            print(f"  again: {replay_command(outcome.seed, simulated, engine)}", flush=True)
+            print(f"  again: {replay_command(outcome.seed, simulated, variant)}", flush=True)
             print(f"  once it is fixed, add {outcome.seed} to KEPT in {seeds.__file__}")
     report(outcomes)
     absent = missing(outcomes) if must_be_rare else []

@@ -4,6 +4,9 @@
 and the maximum number of seeds the simulator may take to find the bug. The code is patched at
 import time, so no files are changed. If the snippet doesn't occur exactly once in the module, the
 entry is stale, and the bug counts as missed.
+
+With lockstep, only the bugs of the Raft core are tried. The Rust core doesn't have them, and each
+must show as a difference between the two cores before any other check fails.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ import sys
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,6 +30,10 @@ LIST = Path(__file__).with_name("bugs.toml")
 SEEDS_MAX = 50
 _TIMEOUT_S = 900
 _FOUND_EXIT = 7
+_RAFT = "ticketing_server.raft."
+_OUTSIDE_THE_CORE = f"{_RAFT}succession"
+"""The core doesn't use this module. Its bug is in `followed_by`, which only `recover` calls, and
+which therefore has no counterpart in Rust."""
 
 
 @dataclass(frozen=True)
@@ -41,6 +49,12 @@ class Bug:
     patches: tuple[Patch, ...]
     breaks: str = ""
     """The expected error text, if the bug causes an exception rather than a failed check."""
+
+    @property
+    def is_in_raft_core(self) -> bool:
+        """Whether lockstep must find this bug."""
+        modules = {patch.module for patch in self.patches}
+        return any(name.startswith(_RAFT) for name in modules - {_OUTSIDE_THE_CORE})
 
     def is_found(self, outcome: Outcome) -> bool:
         """Return whether a run failed because of this bug. Unexpected exceptions don't count."""
@@ -66,7 +80,7 @@ def load_bugs(path: Path = LIST) -> list[Bug]:
     return bugs
 
 
-def _seed_and_run(wanted: str) -> int:
+def _seed_and_run(wanted: str, *, is_lockstep: bool) -> int:
     """Inject a bug, then run the simulation with one seed after another until it fails.
 
     This function must run in a separate process.
@@ -79,27 +93,34 @@ def _seed_and_run(wanted: str) -> int:
         return STALE_EXIT
     plant(bug.patches)
     from ticketing_sim.runs import play
+    from ticketing_sim.variant import Variant
+    from ticketing_sim.world import size_of
 
     crash = ""
     for number, seed in enumerate(range(bug.first, bug.first + bug.seeds)):
-        outcome = play(seed)
-        if bug.is_found(outcome):
+        if is_lockstep and not size_of(seed):
+            continue
+        outcome = play(seed, variant=Variant(lockstep=is_lockstep))
+        if outcome.is_difference if is_lockstep else bug.is_found(outcome):
             print(f"{number + 1} seeds, by seed {seed}: {outcome.failure.splitlines()[0]}")
             return _FOUND_EXIT
+        if outcome.failure and is_lockstep:
+            print(f"seed {seed} failed without a difference: {outcome.failure.splitlines()[0]}")
+            return 0
         if outcome.failure:
             crash = f"; seed {seed} crashed, which finds nothing: {outcome.failure.splitlines()[0]}"
     print(f"not found in {bug.seeds} seeds{crash}")
     return 0
 
 
-def find(bug: Bug) -> tuple[bool, str]:
+def find(bug: Bug, *, is_lockstep: bool = False) -> tuple[bool, str]:
     """Run the simulator with a bug injected.
 
     Return whether the simulator found the bug, along with the last line of its output.
     """
     try:
         done = subprocess.run(
-            [sys.executable, "-m", "ticketing_sim.bugs", bug.id],
+            [sys.executable, "-m", "ticketing_sim.bugs", bug.id, *["--lockstep"] * is_lockstep],
             capture_output=True, text=True, timeout=_TIMEOUT_S, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired:
@@ -108,17 +129,19 @@ def find(bug: Bug) -> tuple[bool, str]:
     return done.returncode == _FOUND_EXIT, lines[-1] if lines else f"exit {done.returncode}"
 
 
-def find_all(share: str, only: str | None) -> int:
+def find_all(share: str, only: str | None, *, is_lockstep: bool = False) -> int:
     """Check whether the simulator finds the listed bugs, and return the exit code.
 
     `share` selects a shard of the list, such as 1/4 for the first of four. If `only` is set, just
     the bug with that id is checked.
     """
     number, shares = (int(part) for part in share.split("/"))
-    bugs = [bug for bug in load_bugs() if only in (None, bug.id)][number - 1 :: shares]
+    bugs = [bug for bug in load_bugs() if bug.is_in_raft_core or not is_lockstep]
+    bugs = [bug for bug in bugs if only in (None, bug.id)][number - 1 :: shares]
     missed = 0
     with ThreadPoolExecutor(os.cpu_count() or 1) as threads:
-        for bug, (is_found, how) in zip(bugs, threads.map(find, bugs), strict=True):
+        results = threads.map(partial(find, is_lockstep=is_lockstep), bugs)
+        for bug, (is_found, how) in zip(bugs, results, strict=True):
             missed += not is_found
             print(f"{'found ' if is_found else 'MISSED'} {bug.id}: {how[:200]}", flush=True)
     print(f"{len(bugs) - missed} of {len(bugs)} bugs found")
@@ -126,4 +149,4 @@ def find_all(share: str, only: str | None) -> int:
 
 
 if __name__ == "__main__":
-    raise SystemExit(_seed_and_run(sys.argv[1]))
+    raise SystemExit(_seed_and_run(sys.argv[1], is_lockstep="--lockstep" in sys.argv))

@@ -213,7 +213,7 @@ class Cluster:
                 if one.is_alive and other.is_alive:
                     self._look_after(one, other)
         for host in hosts:
-            host.prepare_disk()
+            host.writer.prepare()
         self.world.schedule.after(_LINK_TICK_NS, "links", self._tick)
 
     def _look_after(self, one: ClusterHost, other: ClusterHost) -> None:
@@ -346,7 +346,7 @@ class Cluster:
         lowest, highest = host.node.table_versions
         if lowest > highest:
             raise Broken(f"{host.name} supports table version {highest}, and has got {lowest}")
-        if lowest > 1 and (old := host.node.raft.history.voters - self.upgraded):
+        if lowest > 1 and (old := host.node.raft.configuration.voters - self.upgraded):
             raise Broken(f"{host.name} has table version {lowest}, but members {old} are old")
 
     def compare_whole_now_and_then(self, host: ClusterHost) -> None:

@@ -116,7 +116,7 @@ class ClusterFaults(Faults):
 
     def _drain(self, host: ClusterHost) -> None:
         host.begin_turn()
-        host.node.serving.drain(host.clock.now_ns())
+        host.node.drain(host.clock.now_ns())
         host.later(500 * MS, "stop", self._stop, host)
 
     def _stop(self, host: ClusterHost) -> None:
@@ -228,7 +228,7 @@ class ClusterFaults(Faults):
             key = self.random.choice(sorted(seen.holders))
             token = seen.holders[key][-1]
             leader.begin_turn()
-            if leader.node.serving.force_release(key, token):
+            if leader.node.force_release(key, token):
                 self.world.count("forced release")
                 self.world.beliefs.forced.add(token)
 
@@ -237,21 +237,21 @@ class ClusterFaults(Faults):
     def hang_sync(self) -> None:
         """Make a node's sync calls hang for a while."""
         host = self._node()
-        if host is None or host.is_hung:
+        if host is None or host.writer.is_hung:
             return
         self.world.count("hung sync")
-        host.is_hung = True
+        host.writer.is_hung = True
 
         def undo() -> None:
-            host.is_hung = False
-            host.go_on_writing()
+            host.writer.is_hung = False
+            host.writer.go_on()
 
         self._for(self._some_time(), undo)
 
     def slow_disk(self) -> None:
         """Change a disk's sync latency."""
         host = self.random.choice(self.cluster.hosts)
-        host.sync_ns = self.random.choice((1, 2, 8, 60)) * MS
+        host.writer.sync_ns = self.random.choice((1, 2, 8, 60)) * MS
         self.world.count("disk speed changed")
 
     def slow_all_disks(self) -> None:
@@ -259,11 +259,11 @@ class ClusterFaults(Faults):
         self.world.count("all disks slow")
         slow_ns = self.random.choice((300, 600, 1_100, 2_000)) * MS
         for host in self.cluster.hosts:
-            host.slow_ns = slow_ns if self.random.random() < 0.8 else 0
+            host.writer.slow_ns = slow_ns if self.random.random() < 0.8 else 0
 
         def undo() -> None:
             for host in self.cluster.hosts:
-                host.slow_ns = 0
+                host.writer.slow_ns = 0
 
         self._for(2 * self._some_time(), undo)
 

@@ -5,64 +5,43 @@ It runs the server's node and storage code without sockets or threads.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from ticketing_server.cluster.effects import Interpreter
-from ticketing_server.cluster.node import ClusterNode
-from ticketing_server.cluster.successor import stored_succession
-from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
+from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.interface import Output
-from ticketing_server.driver.disk.snapshotting import make_from
 from ticketing_server.peers import frames
 from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import Append, InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import LEADER, Restored
 from ticketing_server.raft.succession import Succession
-from ticketing_server.raft.timing import Timing, Windows
 from ticketing_server.storage.directory import UnusableDirectory
-from ticketing_server.storage.replaced import write_replaced
-from ticketing_server.storage.stop_files import RETIRED, refuse_if_stopped, write_stop_file
-from ticketing_server.storage.store import BadSnapshot, Sizes, Store
+from ticketing_server.storage.stop_files import REASONS, RETIRED
+from ticketing_server.storage.store import BadSnapshot, Opened
 
 from ticketing_sim.disk import Crashed, SimDirectory
-from ticketing_sim.host import PORT, Host
+from ticketing_sim.disk_writer import DiskWriter, Write
+from ticketing_sim.host import PORT, Host, ServerEnd
+from ticketing_sim.node_view import Node
+from ticketing_sim.program import POLICY, SIZES, Program
 from ticketing_sim.raft_checks import Durable
 from ticketing_sim.schedule import MS, Broken, Clock
+from ticketing_sim.streams import Stream
 
 if TYPE_CHECKING:
     from ticketing_sim.cluster import Cluster
 
-SIZES = Sizes(16 * 1024, 64 * 1024)
-TIMING = Timing(replace_ns=1_500 * MS, snapshot_again_ns=3_000 * MS)
-WINDOWS = Windows(append_bytes=2_000, messages=8, bytes=8_000)
-POLICY = SnapshotPolicy(entries=150, bytes=1 << 20, trailing=20)
-_WRITES_MAX = 8
-_SLOW_STEP_NS = 100 * MS
 _HALVES = 0.05
 """The probability that a frame from a peer is split across two socket reads."""
-
-
-class _Write(NamedTuple):
-    """A disk write: a batch of `Save` requests, a snapshot of the node, or a small file."""
-
-    saves: list[Save]
-    install: bytes | None
-    snapshot: tuple[Snapshot, bytes, int] | None
-    """A (snapshot, file contents, log index) tuple.
-
-    Once the snapshot has been written, the log can be deleted up to that index.
-    """
-    write_file: Callable[[], None] | None = None
+_GOOD_REASONS = ("was removed", "belongs to cluster", REASONS[RETIRED])
+"""The reasons for which a node may stop itself. Any other one means that it has lost its state."""
 
 
 class ClusterHost(Host):
@@ -71,7 +50,8 @@ class ClusterHost(Host):
     Implements `effects.Machine`.
     """
 
-    node: ClusterNode
+    node: Node
+    _program: Program
 
     def __init__(
         self, cluster: Cluster, slot: int, clock: Clock, random: Random, limits: Limits,
@@ -85,20 +65,14 @@ class ClusterHost(Host):
         self.limits = limits
         self.failover_grace_ms = failover_grace_ms
         is_copied = cluster.world.stream(f"snapshots n{slot}").random() < 0.5
-        self._policy = POLICY if is_copied else replace(POLICY, copy_cost=-1)
+        self.policy = POLICY if is_copied else replace(POLICY, copy_cost=-1)
         """Decides whether small snapshots are created by the node itself or by a separate
         process."""
         self.directory = SimDirectory(random)
-        self.store: Store
+        self.writer = DiskWriter(self)
         self.node_id = 0
-        self.sync_ns = 2 * MS
-        self.slow_ns = 0
-        """The least time that a write takes. A change also affects the write in progress."""
-        self._write_begun_ns = 0
         self.is_reverted = False
         """Whether the disk has been set back to an older copy."""
-        self.is_hung = False
-        """Whether sync calls currently hang."""
         self.is_alive = False
         self.was_wiped = False
         """Whether the node has lost its disk and has not yet become a voter again."""
@@ -106,27 +80,23 @@ class ClusterHost(Host):
         """Whether any bits on the disk have been flipped since the node last started."""
         self.refused = ""
         """The reason the node's last attempt to start failed, or "" if it succeeded."""
-        self._queue: list[_Write] = []
-        self._writing: list[_Write] = []
-        self._has_failed = False
-        """Whether a write has failed. If so, the process exits without writing anything else."""
-        self._interpreter: Interpreter
         self._applied = 0
         self._said: dict[int, tuple[int, int]] = {}
         self._last_saved = 0
 
     # Starting and stopping
 
-    def _entropy(self) -> Iterator[int]:
-        while True:
-            yield self.random.getrandbits(64)
+    def entropy(self) -> Iterator[int]:
+        """Return random 64-bit numbers. The iterator doesn't keep this host alive."""
+        return iter(partial(self.random.getrandbits, 64), None)
 
     def start(self) -> bool:
         """Open the disk and start the node, returning False on failure."""
         world = self.world
+        self._program = program = world.draw_program()
         try:
-            refuse_if_stopped(self.directory)
-            opened = Store.open(self.directory, self._entropy(), SIZES)
+            program.refuse_if_stopped(self.directory)
+            opened = program.open_store(self.directory, self.entropy(), SIZES)
         except Crashed:
             world.count("crash while opening")
             self.directory.crash()
@@ -137,47 +107,35 @@ class ClusterHost(Host):
         except OSError:
             world.count("start failed")
             return False
-        store, restored, file, identity = opened
         self.refused = ""
         self.is_damaged = False
-        if store.notes:
+        if opened.store.notes:
             world.count("torn tail")
-        self.store = store
-        self._check_disk(identity.node_id, restored)
-        self._begin(restored, file, identity.cluster_id, stored_succession(opened))
+        self.writer.store = opened.store
+        self._check_disk(opened.identity.node_id, opened.restored)
+        self._begin(opened)
         return True
 
     def _check_disk(self, node_id: int, restored: Restored) -> None:
-        unsynced = [save for write in self._writing + self._queue for save in write.saves]
         if self.node_id and node_id != self.node_id:
             raise Broken(f"{self.name} was {self.node_id:x}, and is {node_id:x}")
         self.node_id = node_id
         durable = self.history.raft_checks.durable.setdefault(node_id, Durable())
-        durable.check(self.name, restored, unsynced)
-        self._queue, self._writing = [], []
+        durable.check(self.name, restored, self.writer.take_unsynced())
 
-    def _begin(
-        self, restored: Restored, file: bytes | None, cluster_id: bytes, succession: Succession
-    ) -> None:
-        cluster = self.cluster
+    def _begin(self, opened: Opened) -> None:
+        cluster, cluster_id = self.cluster, opened.identity.cluster_id
         settings = NodeSettings(
             slot=self.slot, slots=cluster.size, node_id=self.node_id, cluster_id=cluster_id,
             is_durable_alone=cluster.size == 1,
             addresses=tuple(b"n%d:%d" % (slot, PORT) for slot in range(cluster.size)),
             failover_grace_ms=self.failover_grace_ms, table_version=cluster.releases[self.slot],
-            restart_grace_ms=self.restart_grace_ms, succession=succession,
+            restart_grace_ms=self.restart_grace_ms,
         )  # fmt: skip
         if settings.table_version > 1:
             cluster.upgraded.add(self.node_id)
         self.is_alive = True
-        self.node = ClusterNode(
-            settings, restored, file, self._entropy(), self.clock.wall_ms,
-            {3: SessionV3, 4: Session}, self.clock.now_ns(), TIMING, WINDOWS, self._policy,
-            table_type=self.world.draw_table(),
-        )  # fmt: skip
-        self.dispatcher = self.node.serving
-        self._interpreter = Interpreter(self)
-        self._has_failed = False
+        self.node = self._program.start_node(self, settings, opened)
         self._said.clear()
         self._applied = self.node.replica.index
         self._last_saved = self.node.raft.log.last_index
@@ -193,16 +151,14 @@ class ClusterHost(Host):
 
     def configure(self) -> None:
         """Pass the current limits to the node."""
-        self.node.serving.configure(self.limits, self.world.secrets, self.clock.now_ns())
+        self.node.configure(self.limits, self.world.secrets, self.clock.now_ns())
 
     def crash(self, *, is_power: bool) -> None:
         """Kill the process.
 
         If `is_power` is true, the machine also loses power, so unsynced data may be lost.
         """
-        if self._writing and not self._has_failed and self.random.random() < 0.7:
-            self.directory.crash_within(self.random.choice((2, 3, 3, 8)))
-            self._try_write(self._writing)
+        self.writer.interrupt()
         self.directory.crash_at = None
         self.dies("the node crashed")
         if is_power:
@@ -210,12 +166,13 @@ class ClusterHost(Host):
             self.clock.reboot()
         self.cluster.gone(self)
 
-    def _try_write(self, writes: list[_Write]) -> None:
-        try:
-            for write in writes:
-                self._do_write(write)
-        except (Crashed, OSError):
-            self.world.count("crash in a disk step")
+    def lose_power(self) -> None:
+        """Let the machine lose power in the middle of a write, and start it again later."""
+        self.dies("the node's machine lost power")
+        self.directory.crash()
+        self.clock.reboot()
+        self.cluster.gone(self)
+        self.cluster.restart_later(self)
 
     def wipe(self) -> None:
         """Replace the disk with an empty one."""
@@ -229,7 +186,7 @@ class ClusterHost(Host):
     def begin_history(self) -> None:
         """Belong to the cluster's current history, and forget the writes of the last process."""
         self.history = self.cluster.history
-        self._queue, self._writing = [], []
+        self.writer.take_unsynced()
 
     def copy_disk(self) -> tuple[SimDirectory, Durable]:
         """Return a copy of the disk, as a snapshot of a virtual machine would take it."""
@@ -239,7 +196,7 @@ class ClusterHost(Host):
     def revert(self, copy: tuple[SimDirectory, Durable]) -> None:
         """Set a stopped node's disk back to the result of `copy_disk`."""
         self.directory, self.history.raft_checks.durable[self.node_id] = copy
-        self._queue, self._writing = [], []
+        self.writer.take_unsynced()
         self.is_reverted = True
 
     def hello(self) -> PeerHello:
@@ -252,13 +209,12 @@ class ClusterHost(Host):
     # Turns (event loop iterations)
 
     def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
-        """Like `Interpreter.run_turn`, but check the node before its last effects can stop it."""
+        """See `Host.end_turn`."""
         self.has_work_on_its_way = False
-        self._interpreter.carry_out(self.node.end_turn(now_ns))
-        outputs, wake_ns, effects = self.node.apply(now_ns)
-        self._check_turn()
-        self._interpreter.carry_out(effects)
-        return outputs, wake_ns
+        result = self.node.run_turn(now_ns, self._check_turn)
+        for name in self.node.take_counts():
+            self.world.count(name)
+        return result
 
     def _check_turn(self) -> None:
         node, cluster = self.node, self.cluster
@@ -273,17 +229,19 @@ class ClusterHost(Host):
             self.was_wiped = False
             self.world.count("node voted again after a wipe")
         self.has_work_on_its_way |= raft.role != LEADER
-        self.reads_clients = node.serving.reads_clients
+        self.reads_clients = node.reads_clients
 
     def write_stop_file(self, name: str) -> None:
         """See `effects.Machine`."""
         if name == RETIRED and not self.is_reverted:
             raise Broken(f"{self.name} takes itself for reverted, but has lost nothing")
         self.world.count(f"node {name}")
-        write_stop_file(self.directory, name)
+        self._program.write_stop_file(self.directory, name)
 
     def end(self, reason: str) -> None:
         """See `effects.Machine`."""
+        if not any(good in reason for good in _GOOD_REASONS):
+            raise Broken(f"{self.name} stops: {reason}")
         self.world.count("node stopped itself")
         self.crash(is_power=False)
         self.cluster.stopped(self, reason)
@@ -291,10 +249,7 @@ class ClusterHost(Host):
     def _check_applied(self) -> None:
         node, cluster = self.node, self.cluster
         raft, replica = node.raft, node.replica
-        for index in range(self._applied + 1, replica.index + 1):
-            if index <= raft.log.base_index:
-                continue
-            (entry,) = raft.log.slice(index, index)
+        for entry in node.applied_after(self._applied):
             is_first = self.history.ledger.take(self.name, entry)
             self.history.raft_checks.applied(raft, entry, is_first=is_first)
             self.world.applied += 1
@@ -320,7 +275,7 @@ class ClusterHost(Host):
         now_ns = self.clock.now_ns()
         self.begin_turn()
         try:
-            file, checksum = make_from(self.directory, index)
+            file, checksum = self.node.rebuild_snapshot(index)
         except (ValueError, FileNotFoundError):
             # Another snapshot was installed in the meantime, or the previous file is bad.
             if (previous := self.node.raft.snapshot) is not None:
@@ -332,7 +287,7 @@ class ClusterHost(Host):
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.Machine`."""
         self.world.count("snapshot made")
-        self._put(_Write([], None, (snapshot, file, base_index)))
+        self.writer.put(Write([], snapshot=(snapshot, file, base_index)))
 
     # The disk
 
@@ -345,115 +300,34 @@ class ClusterHost(Host):
         self._last_saved = raft.log.last_index
         if save.snapshot is not None:
             self.world.count("snapshot installed")
-        self._put(_Write([save], install, None))
+        self.writer.put(Write([save], install))
 
     def store_cluster_id(self, cluster_id: bytes) -> None:
         """See `effects.Machine`."""
-        self._put(_Write([], None, None, partial(self.store.note_cluster, cluster_id)))
+        self.writer.put(Write([], write_file=partial(self.writer.store.note_cluster, cluster_id)))
 
     def store_succession(self, succession: Succession) -> None:
         """See `effects.Machine`."""
-        self._put(_Write([], None, None, partial(write_replaced, self.directory, succession)))
+        write_file = partial(self._program.write_replaced, self.directory, succession)
+        self.writer.put(Write([], write_file=write_file))
 
-    def _put(self, write: _Write) -> None:
-        self._queue.append(write)
-        self.go_on_writing()
-
-    def go_on_writing(self) -> None:
-        """Start the next queued disk writes, unless a write is already in progress."""
-        if self._writing or not self._queue or self.is_hung or not self.is_alive:
-            return
-        group = [self._queue.pop(0)]
-        while self._queue and len(group) < _WRITES_MAX and group[0].saves:
-            if not self._queue[0].saves or self._queue[0].install is not None:
-                break
-            group.append(self._queue.pop(0))
-        self._writing = group
-        self._write_begun_ns = self.schedule.now_ns
-        spread = 1 + 3 * self.random.random()
-        self.later(int(self.sync_ns * spread), "synced", self._written)
-
-    def _written(self) -> None:
-        """Complete the pending write by storing and syncing its data on the simulated disk."""
-        if self.is_hung:
-            self.later(self.sync_ns, "synced", self._written)
-            return
-        if (left_ns := self._write_begun_ns + self.slow_ns - self.schedule.now_ns) > 0:
-            self.later(min(left_ns, _SLOW_STEP_NS), "synced", self._written)
-            return
-        group = self._writing
-        try:
-            if not group[0].saves:
-                self._do_write(group[0])
-            else:
-                saves = [save for write in group for save in write.saves]
-                self._do_write(_Write(saves, group[0].install, None))
-        except Crashed:
-            self.world.count("crash in a disk step")
-            self._lose_power()
-            return
-        except OSError:
-            self._lose_disk()
-            return
-        self._writing = []
+    def written(self, write: Write) -> None:
+        """Tell the node and the checkers that a write is on disk."""
         durable = self.history.raft_checks.durable[self.node_id]
-        for write in group:
-            for save in write.saves:
-                durable.take(save)
-            if write.snapshot is not None:
-                self._interpreter.snapshot_stored(write.snapshot[0])
-                durable.snapshot_index = max(durable.snapshot_index, write.snapshot[0].index)
-        numbers = [save.number for write in group for save in write.saves]
-        if numbers:
-            self._interpreter.synced(numbers[-1])
-            self.begin_turn()
-            self.node.synced(numbers[-1], self.clock.now_ns())
-        self._tell_full()
-        self.go_on_writing()
-
-    def _do_write(self, write: _Write) -> None:
+        for save in write.saves:
+            durable.take(save)
         if write.snapshot is not None:
-            snapshot, file, base_index = write.snapshot
-            held = self.store.snapshot
-            if held is None or snapshot.index >= held.index:
-                self.store.put_snapshot(snapshot, file)
-                self.store.drop_below(base_index)
-        elif write.write_file is not None:
-            write.write_file()
-        else:
-            with self.cluster.aiming_at_new_terms(self, write.saves):
-                self.store.write(write.saves, write.install)
-
-    def _lose_disk(self) -> None:
-        """Terminate the process because its disk has failed."""
-        self.world.count("disk error")
-        self._has_failed = True
-        self.crash(is_power=False)
-        self.cluster.restart_later(self)
-
-    def _lose_power(self) -> None:
-        self.dies("the node's machine lost power")
-        self.directory.crash()
-        self.clock.reboot()
-        self.cluster.gone(self)
-        self.cluster.restart_later(self)
-
-    def _tell_full(self) -> None:
-        self.node.disk_full(self.store.is_full, self.clock.now_ns())
-
-    def prepare_disk(self) -> None:
-        """If the disk was full, check whether space has been freed."""
-        if self.is_alive and not self._writing and self.store.is_full:
-            try:
-                self.store.prepare()
-            except Crashed:
-                self._lose_power()
-                return
-            except OSError:
-                self._lose_disk()
-                return
+            self.node.snapshot_stored(write.snapshot[0])
+            durable.snapshot_index = max(durable.snapshot_index, write.snapshot[0].index)
+        if write.saves:
+            self.node.send_synced(write.saves[-1].number)
             self.begin_turn()
-            self._tell_full()
+            self.node.synced(write.saves[-1].number, self.clock.now_ns())
+        self.tell_full()
+
+    def tell_full(self) -> None:
+        """Tell the node whether its log can grow."""
+        self.node.disk_full(self.writer.store.is_full, self.clock.now_ns())
 
     # Peers
 
@@ -473,7 +347,7 @@ class ClusterHost(Host):
 
     def _file_of(self, snapshot: Snapshot) -> bytes | None:
         try:
-            return self._interpreter.file_of(snapshot) or self.store.read_snapshot(snapshot.index)
+            return self.node.file_of(snapshot) or self.writer.store.read_snapshot(snapshot.index)
         except BadSnapshot as error:
             self.begin_turn()
             self.node.snapshot_damaged(snapshot.index, str(error))
@@ -518,6 +392,10 @@ class ClusterHost(Host):
         self.later(1_000 * MS, "transfer over", look)
 
     # Clients
+
+    def new_end(self, stream: Stream, protocol: int) -> ServerEnd:
+        """See `Host.new_end`."""
+        return self.node.new_end(stream, protocol)
 
     def _write(self, outputs: list[Output]) -> None:
         for number, data, _ in outputs:

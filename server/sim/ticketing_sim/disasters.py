@@ -14,7 +14,8 @@ from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
 from ticketing_server.storage.store import Store
 
 from ticketing_sim.client import Call
-from ticketing_sim.cluster_host import SIZES, ClusterHost
+from ticketing_sim.cluster_host import ClusterHost
+from ticketing_sim.program import SIZES
 from ticketing_sim.raft_checks import Durable
 from ticketing_sim.schedule import MS, SECOND, Broken
 from ticketing_sim.trials import PROMPT_NS, RECOVERY_NS, Trials
@@ -32,7 +33,7 @@ class Disasters(Trials):
         """Run one disaster. Raise `Broken` if the cluster that follows is unsafe or stuck."""
         self.random = self.world.stream("disasters")
         for host in self.cluster.hosts:
-            host.is_hung, host.slow_ns = False, 0
+            host.writer.is_hung, host.writer.slow_ns = False, 0
         self._repair("before the disaster")
         if self.cluster.size == 1 or self.random.random() < 0.4:
             self._all_empty()
@@ -121,7 +122,7 @@ class Disasters(Trials):
         if len(lost) > 2 and self.random.random() < 0.5:
             successors.append(self._join(lost.pop()))
         # A slow disk lets the power fail between the first grant and the note of it.
-        survivor.slow_ns = self.random.choice((0, 200 * MS))
+        survivor.writer.slow_ns = self.random.choice((0, 200 * MS))
         self._connect("after the disaster", successors)
         self._acquire(_KEY, grace_ms * MS + PROMPT_NS)
         if self.random.random() < 0.6:
@@ -133,7 +134,7 @@ class Disasters(Trials):
     def _join(self, host: ClusterHost) -> ClusterHost:
         host.wipe()
         self._start([host])
-        self._until(lambda: not host.node.readiness.why_not(), RECOVERY_NS, "an empty node joins")
+        self._until(lambda: host.node.is_ready, RECOVERY_NS, "an empty node joins")
         return host
 
     def _extend(self, ticket: HeldTicket) -> None:
@@ -160,7 +161,7 @@ class Disasters(Trials):
         if not all(host.is_alive for host in successors):
             raise Broken("a successor that is in use gives way to the old cluster")
         self._expect_stopped(lost)
-        successors[0].slow_ns = 0
+        successors[0].writer.slow_ns = 0
         for host in lost:
             host.wipe()
         self._start(lost)

@@ -4,6 +4,7 @@ timers."""
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from itertools import count
 from random import Random
 from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
@@ -35,7 +36,6 @@ class NamedSecret(NamedTuple):
 class Host(Process, ABC):
     """Accepts connections, passes their data to a dispatcher, and writes its output."""
 
-    dispatcher: Dispatcher
     limits: Limits
 
     def __init__(self, world: World, name: str, clock: Clock, random: Random) -> None:
@@ -49,7 +49,8 @@ class Host(Process, ABC):
 
         The fault injector uses this flag to suspend the server before the output is sent.
         """
-        self._next_number = 1
+        self.numbers = count(1)
+        """Numbers the connections of Python dispatchers."""
         self._turn_ns = 0
         self._timer_ns: int | None = None
         world.switchboard.listen(name, PORT, self, 4)
@@ -64,16 +65,13 @@ class Host(Process, ABC):
 
     def accept(self, stream: Stream, protocol: int) -> ServerEnd:
         """See `streams.Listener`."""
-        end = ServerEnd(self, stream, self._next_number, protocol)
-        self._next_number += 1
-        self.do(self._accepted, end)
+        end = self.new_end(stream, protocol)
+        self.do(end.open)
         return end
 
-    def _accepted(self, end: ServerEnd) -> None:
-        self.sockets[end.number] = end
-        peer = Peer("tcp", end.stream.client.process.name, cast(Literal[3, 4], end.protocol))
-        now_ns = self.begin_turn()
-        self.dispatcher.open(end.number, peer, self.random.randbytes(ENTROPY_BYTES), now_ns)
+    @abstractmethod
+    def new_end(self, stream: Stream, protocol: int) -> ServerEnd:
+        """Return the server's side of a new connection."""
 
     # Turns (event loop iterations)
 
@@ -88,8 +86,6 @@ class Host(Process, ABC):
         self._turn_ns = 0
         now_ns = self.clock.now_ns()
         outputs, deadline_ns = self.end_turn(now_ns)
-        for event in self.dispatcher.take_events():
-            self.world.count(f"event {event.name}")
         if not self.is_alive:
             return
         if deadline_ns is not None:
@@ -107,7 +103,7 @@ class Host(Process, ABC):
 
     @abstractmethod
     def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
-        """See `interface.EndTurn`."""
+        """See `interface.EndTurn`. This also counts the server's events."""
 
     def _on_timer(self, due_ns: int) -> None:
         if self._timer_ns == due_ns:
@@ -136,19 +132,16 @@ class Host(Process, ABC):
             end.stream.reset(end, reason)
 
 
-class ServerEnd:
+class ServerEnd(ABC):
     """The server's side of a connection."""
 
-    def __init__(self, host: Host, stream: Stream, number: int, protocol: int) -> None:
+    def __init__(self, host: Host, stream: Stream, protocol: int) -> None:
         self.process = host
         self.stream = stream
-        self.number = number
         self.protocol = protocol
+        self.number = 0
+        """The dispatcher's name for the connection, once it is open."""
         self._life = host.life
-        self._unread: list[bytes] = []
-        self._is_paused = False
-        self._is_lingering = False
-        self._has_ended = False
 
     # Called by the network
 
@@ -170,6 +163,47 @@ class ServerEnd:
 
     # Used by the server
 
+    @abstractmethod
+    def open(self) -> None:
+        """Add the connection to the dispatcher and to the host's sockets."""
+
+    @abstractmethod
+    def read_on(self) -> None:
+        """Handle data that has arrived but has not been read yet."""
+
+    @abstractmethod
+    def write(self, data: bytes, close: str) -> None:
+        """Send data from the dispatcher. `close` says whether and how to close the connection."""
+
+    @abstractmethod
+    def _read(self, data: bytes) -> None: ...
+
+    @abstractmethod
+    def _eof(self) -> None: ...
+
+    @abstractmethod
+    def _lost(self) -> None: ...
+
+
+class PythonEnd(ServerEnd):
+    """A socket of a Python dispatcher."""
+
+    def __init__(self, host: Host, stream: Stream, protocol: int, dispatcher: Dispatcher) -> None:
+        super().__init__(host, stream, protocol)
+        self._dispatcher = dispatcher
+        self.number = next(host.numbers)
+        self._unread: list[bytes] = []
+        self._is_paused = False
+        self._is_lingering = False
+        self._has_ended = False
+
+    def open(self) -> None:
+        host = self.process
+        host.sockets[self.number] = self
+        peer = Peer("tcp", self.stream.client.process.name, cast(Literal[3, 4], self.protocol))
+        now_ns = host.begin_turn()
+        self._dispatcher.open(self.number, peer, host.random.randbytes(ENTROPY_BYTES), now_ns)
+
     def _read(self, data: bytes) -> None:
         host = self.process
         if self._is_lingering:
@@ -178,17 +212,16 @@ class ServerEnd:
             self._unread.append(data)
         else:
             self.stream.up.taken(len(data))
-            host.dispatcher.feed(self.number, data, host.begin_turn())
+            self._dispatcher.feed(self.number, data, host.begin_turn())
 
     def read_on(self) -> None:
-        """Handle data that has arrived but has not been read yet."""
         if self._unread and not self._is_paused and self.process.reads_clients:
             data, self._unread = b"".join(self._unread), []
             self._read(data)
         if self._has_ended and not self._unread and not self._is_lingering:
             self._has_ended = False
             self.process.begin_turn()
-            self.process.dispatcher.eof(self.number)
+            self._dispatcher.eof(self.number)
 
     def _eof(self) -> None:
         self._has_ended = True
@@ -198,10 +231,9 @@ class ServerEnd:
         host = self.process
         if host.sockets.pop(self.number, None) is not None and not self._is_lingering:
             host.begin_turn()
-            host.dispatcher.close(self.number)
+            self._dispatcher.close(self.number)
 
     def write(self, data: bytes, close: str) -> None:
-        """Send data from the dispatcher. `close` says whether and how to close the connection."""
         down = self.stream.down
         if data:
             down.on_taken = self._taken
@@ -218,7 +250,7 @@ class ServerEnd:
         elif down.unread > host.limits.unsent_bytes and not self._is_paused:
             self._is_paused = True
             host.world.count("back-pressure")
-            host.dispatcher.pause(self.number, host.begin_turn())
+            self._dispatcher.pause(self.number, host.begin_turn())
 
     def _taken(self) -> None:
         if self._is_paused and self.stream.down.unread <= self.process.limits.unsent_bytes // 4:
@@ -227,7 +259,7 @@ class ServerEnd:
     def _resume(self) -> None:
         if self._is_paused and self.number in self.process.sockets and not self._is_lingering:
             self._is_paused = False
-            self.process.dispatcher.resume(self.number, self.process.begin_turn())
+            self._dispatcher.resume(self.number, self.process.begin_turn())
             self.read_on()
 
     def _end_linger(self) -> None:

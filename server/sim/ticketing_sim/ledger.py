@@ -19,6 +19,7 @@ from ticketing_server.table import batches
 from ticketing_server.table.python.lock_table import LockTable
 
 from ticketing_sim.beliefs import Beliefs
+from ticketing_sim.node_view import ReplicaView
 from ticketing_sim.raft_checks import RaftChecks
 from ticketing_sim.schedule import Broken
 from ticketing_sim.table_checks import Asked, TableChecks, asked_by
@@ -111,12 +112,12 @@ class Ledger:
         if entry.kind in (BATCH, NOOP):
             self.checks.after(view(self.table), entry.stamp, asked)
 
-    def compare(self, who: str, replica: Replica) -> None:
+    def compare(self, who: str, replica: ReplicaView) -> None:
         """Check that a node's state matches that of all other nodes at the same index."""
         if replica.index and replica.checksum != self._checksums[replica.index]:
             raise Broken(f"{who} has another state than others after entry {replica.index}")
 
-    def compare_whole(self, who: str, replica: Replica) -> bool:
+    def compare_whole(self, who: str, replica: ReplicaView) -> bool:
         """Compare a node's entire state with the reference table.
 
         Return False if the node hasn't applied all entries yet. Otherwise, also check that the

@@ -24,7 +24,7 @@ class Links(Trials):
         """Run one trial. Raise `Broken` if the cluster doesn't make progress."""
         self.random, network = self.world.stream("links"), self.world.network
         for host in self.cluster.hosts:
-            host.is_hung, host.slow_ns = False, 0
+            host.writer.is_hung, host.writer.slow_ns = False, 0
         self._repair("on bad links")
         held = self._acquire(b"held on bad links", PROMPT_NS)
         trials = [self._bad_minority] * 6 + [self._all_distant, self._all_narrow]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import (
     ADD,
     FOUND,
@@ -20,6 +19,7 @@ from ticketing_server.raft.messages import (
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import LEADER, Restored
 
+from ticketing_sim.node_view import RaftView
 from ticketing_sim.schedule import Broken
 
 
@@ -129,7 +129,7 @@ class RaftChecks:
         if self._votes.setdefault((node, term), candidate) != candidate:
             raise Broken(f"{node:x} votes twice in term {term}")
 
-    def saved(self, core: Raft, save: Save) -> None:
+    def saved(self, core: RaftView, save: Save) -> None:
         """Check Raft's Log Matching property.
 
         Entries with the same index and term must be identical in all logs. The first entry is
@@ -145,19 +145,20 @@ class RaftChecks:
             if known != (entry, before):
                 raise Broken(f"log matching: {core.node_id:x} has {entry} after {before}: {known}")
 
-    def _changed(self, core: Raft) -> None:
+    def _changed(self, core: RaftView) -> None:
         """Check that a membership change affects only one member.
 
         All earlier changes must already be committed.
         """
-        (_, *before), (_, now) = core.history._steps[:-1], core.history._steps[-1]
-        held = core.history._steps[-2][1] if len(core.history._steps) > 1 else now
+        steps = core.history.steps
+        before, (_, now) = steps[1:-1], steps[-1]
+        held = steps[-2][1] if len(steps) > 1 else now
         if len(set(held.members) ^ set(now.members)) > 1:
             raise Broken(f"{core.node_id:x} goes from {held} to {now} at once")
         if any(index > core.commit for index, _ in before):
             raise Broken(f"{core.node_id:x} goes to {now} before {held} is committed")
 
-    def leads(self, core: Raft) -> bool:
+    def leads(self, core: RaftView) -> bool:
         """Check a leader's invariants, and return whether it is newly elected."""
         commit = core.commit
         if core.log.term(commit) != core.term and commit > self._commits.get(core.term, commit):
@@ -177,7 +178,7 @@ class RaftChecks:
                 raise Broken(f"leader completeness: {core.node_id:x} lacks {entry}")
         return True
 
-    def applied(self, core: Raft, entry: Entry, *, is_first: bool) -> None:
+    def applied(self, core: RaftView, entry: Entry, *, is_first: bool) -> None:
         """Check an entry that a node has applied."""
         if is_first:
             self._committed[entry.index] = entry

@@ -14,7 +14,9 @@ from multiprocessing import get_context, parent_process
 from threading import Thread
 from typing import TextIO
 
+from ticketing_sim.difference import Difference
 from ticketing_sim.schedule import Broken
+from ticketing_sim.variant import PYTHON_ONLY, Variant
 from ticketing_sim.world import World
 
 SECONDS = 60.0
@@ -58,9 +60,14 @@ class Outcome:
         """Whether the run ended with an unexpected exception instead of a failed check."""
         return bool(self.failure) and not self.failure.startswith(f"{Broken.__name__}: ")
 
+    @property
+    def is_difference(self) -> bool:
+        """Whether the run ended because the Rust code did something other than the Python code."""
+        return self.failure.startswith(f"{Difference.__name__}: ")
+
 
 def play(
-    seed: int, seconds: float = SECONDS, trace: TextIO | None = None, engine: str = "python"
+    seed: int, seconds: float = SECONDS, trace: TextIO | None = None, variant: Variant = PYTHON_ONLY
 ) -> Outcome:
     """Run the simulation with one seed, and return the outcome.
 
@@ -68,7 +75,7 @@ def play(
     """
     began_s = time.process_time()
     failure = ""
-    world = World(seed, seconds, trace, engine)
+    world = World(seed, seconds, trace, variant)
     try:
         world.run()
     except Exception as error:
@@ -94,7 +101,7 @@ def _end_with_parent() -> None:
 
 
 def play_all(
-    seeds: Iterable[int], seconds: float = SECONDS, engine: str = "python"
+    seeds: Iterable[int], seconds: float = SECONDS, variant: Variant = PYTHON_ONLY
 ) -> Iterator[Outcome]:
     """Run simulations in parallel, one per seed, and yield each outcome when it is ready."""
     cores = os.cpu_count() or 1
@@ -103,7 +110,7 @@ def play_all(
         running: set[Future[Outcome]] = set()
         while True:
             for seed in islice(seeds, 2 * cores - len(running)):
-                running.add(pool.submit(play, seed, seconds, None, engine))
+                running.add(pool.submit(play, seed, seconds, None, variant))
             if not running:
                 return
             done, running = wait(running, return_when=FIRST_COMPLETED)
@@ -111,11 +118,10 @@ def play_all(
                 yield future.result()
 
 
-def replay_command(seed: int, seconds: float, engine: str = "python") -> str:
+def replay_command(seed: int, seconds: float, variant: Variant = PYTHON_ONLY) -> str:
     """Return the command that reruns the simulation with the given seed."""
     more = "" if seconds == SECONDS else f" --simulated {seconds:g}"
-    more += "" if engine == "python" else f" --engine {engine}"
-    return f"./nox -s sim -- --seed {seed}{more}"
+    return f"./nox -s sim -- --seed {seed}{more}{variant.options()}"
 
 
 def report(outcomes: list[Outcome]) -> None:

@@ -14,9 +14,10 @@ from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.table.batches import Run
 from ticketing_server.table.python.lock_table import LockTable
 
-from ticketing_sim.host import Host
+from ticketing_sim.host import Host, PythonEnd
 from ticketing_sim.native_watch import NativeWatch
 from ticketing_sim.schedule import Clock
+from ticketing_sim.streams import Stream
 from ticketing_sim.table_checks import TableChecks, asked_by
 from ticketing_sim.table_view import view
 
@@ -59,7 +60,14 @@ class StandaloneHost(Host):
 
     def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:
         """See `Host.end_turn`."""
-        return self.dispatcher.end_turn(now_ns)
+        result = self.dispatcher.end_turn(now_ns)
+        for event in self.dispatcher.take_events():
+            self.world.count(f"event {event.name}")
+        return result
+
+    def new_end(self, stream: Stream, protocol: int) -> PythonEnd:
+        """See `Host.new_end`."""
+        return PythonEnd(self, stream, protocol, self.dispatcher)
 
     def _watch(self, table: LockTable) -> None:
         """Wrap a lock table so that its invariants are checked after each batch of commands."""

@@ -60,7 +60,7 @@ class Trials:
         cluster.stays_down.clear()
         cluster.broken = []
         for host in cluster.hosts:
-            host.limits, host.sync_ns = Limits(keepalive_s=1), 2 * MS
+            host.limits, host.writer.sync_ns = Limits(keepalive_s=1), 2 * MS
             host.failover_grace_ms = 300
             if not world.is_plain:
                 cluster.releases[host.slot] = TABLE_VERSION
@@ -92,7 +92,7 @@ class Trials:
         )
         slow_ns = self.random.choice((600, 1_100, 2_000)) * MS
         for host in self.cluster.hosts:
-            host.slow_ns = slow_ns
+            host.writer.slow_ns = slow_ns
         term = self._leader().node.raft.term
         for _ in range(2):
             # A request may have to wait for two earlier writes, and for the record of a snapshot.
@@ -102,7 +102,7 @@ class Trials:
             raise Broken(f"slow disks took the cluster from term {term} to term {later}")
         if self.cluster.size > 1:
             self._leader().crash(is_power=False)
-            self.random.choice(self.cluster.hosts).slow_ns = self.random.choice((0, slow_ns))
+            self.random.choice(self.cluster.hosts).writer.slow_ns = self.random.choice((0, slow_ns))
             self._cycle(RECOVERY_NS)
         self._release(held, RECOVERY_NS)
 
@@ -110,7 +110,7 @@ class Trials:
         """The leader's disk hangs for good. Another node takes over."""
         self.world.count("trial: hung disk")
         self._cycle(PROMPT_NS)
-        self._leader().is_hung = True
+        self._leader().writer.is_hung = True
         for _ in range(3):
             self._cycle(PROMPT_NS)
 
@@ -149,8 +149,8 @@ class Trials:
         leader = self.cluster.leader()
         return leader is not None and all(
             host.is_alive
-            and host.node.table.version == self.cluster.releases[host.slot]
-            and not host.node.readiness.why_not()
+            and host.node.table_version == self.cluster.releases[host.slot]
+            and host.node.is_ready
             and host.node.replica.index == leader.node.raft.log.last_index
             for host in self.cluster.hosts
         )

@@ -26,6 +26,7 @@ from ticketing_sim.host import PORT, Host, NamedSecret
 from ticketing_sim.jobs import Worker
 from ticketing_sim.links import Links
 from ticketing_sim.network import Network
+from ticketing_sim.program import Program
 from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
 from ticketing_sim.seeds import is_plain
 from ticketing_sim.standalone_host import StandaloneHost
@@ -34,14 +35,13 @@ from ticketing_sim.table_checks import TableChecks
 from ticketing_sim.table_view import DETACHED
 from ticketing_sim.transfers import Transfers
 from ticketing_sim.trials import Trials
+from ticketing_sim.variant import NATIVE_SHARES, PYTHON_ONLY, Variant
 
 SIZES = (0, 1, 3, 5, 3, 3, 3, 3)
 """The possible cluster sizes. The seed determines which size is used.
 
 A size of 0 means a single server in memory mode.
 """
-ENGINES = {"python": 0.0, "mixed": 0.5, "native": 1.0}
-"""For each `--engine` value, the probability that a server starts with the compiled lock table."""
 _EVENTS_PER_S_MAX = 6_000
 """The maximum number of events per simulated second.
 
@@ -53,14 +53,20 @@ SETTLES_NS = 10 * SECOND
 """The system must become idle within this time after fault injection stops."""
 
 
+def size_of(seed: int) -> int:
+    """Return how many nodes a seed has, or 0 if it has a server in memory mode."""
+    return SIZES[seed % len(SIZES)]
+
+
 class World:
     """The servers, clients, network and faults that are simulated for one seed."""
 
     def __init__(
-        self, seed: int, seconds: float, trace: TextIO | None = None, engine: str = "python"
+        self, seed: int, seconds: float, trace: TextIO | None = None, variant: Variant = PYTHON_ONLY
     ) -> None:
         self.seed = seed
-        self._native_share = ENGINES[engine]
+        self._variant = variant
+        self._programs = self.stream("programs")
         self._engines = self.stream("engines")
         self.seconds = seconds
         self.schedule = Schedule(trace)
@@ -92,7 +98,10 @@ class World:
         self.faults = self._set_up()
         for number in range(self.random.randrange(3, 7)):
             self.new_client(f"c{number}")
-        self.old_clients = [self._old_client(number) for number in range(self.random.randrange(3))]
+        # The Rust node doesn't speak version 3.
+        is_python = self.cluster is None or variant.node == "python"
+        old_clients = self.random.randrange(3) if is_python else 0
+        self.old_clients = [self._old_client(number) for number in range(old_clients)]
 
     def stream(self, name: str) -> Random:
         """Return a random number generator for one part of the run. Each part has its own
@@ -101,10 +110,14 @@ class World:
 
     def draw_table(self) -> type[Table]:
         """Randomly choose the lock table with which a server starts."""
-        is_native = self._engines.random() < self._native_share
+        is_native = self._engines.random() < NATIVE_SHARES[self._variant.engine]
         if is_native:
             self.count("start with the compiled table")
         return CompiledTable if is_native else PythonTable
+
+    def draw_program(self) -> Program:
+        """Randomly choose whether a node starts as the Python server or as the Rust server."""
+        return self._variant.program(self._programs.random())
 
     def count(self, name: str) -> None:
         """Increment the counter for the named event."""
@@ -114,7 +127,7 @@ class World:
 
     def _set_up(self) -> Faults:
         """Create the servers for this seed, and return the fault injector."""
-        size = SIZES[self.seed % len(SIZES)]
+        size = size_of(self.seed)
         if size:
             self.cluster = Cluster(self, size, self.stream("cluster"))
             self.hosts += self.cluster.hosts

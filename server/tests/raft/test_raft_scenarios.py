@@ -14,6 +14,12 @@ def test_scenario(path: Path) -> None:
     assert rewritten(expected) == expected
 
 
+@pytest.mark.usefixtures("lockstep")
+@pytest.mark.parametrize("path", sorted(SCENARIOS.glob("*.txt")), ids=lambda path: path.stem)
+def test_scenario_in_lockstep(path: Path) -> None:
+    test_scenario(path)
+
+
 def test_there_are_scenarios_and_each_says_something() -> None:
     paths = list(SCENARIOS.glob("*.txt"))
     assert len(paths) >= 12

@@ -20,6 +20,7 @@ from ticketing_sim.process import Process
 from ticketing_sim.runs import Outcome, play, replay_command
 from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
 from ticketing_sim.seeding import check
+from ticketing_sim.variant import Variant
 from ticketing_sim.world import SIZES, World
 
 SIM = Path(__file__).parents[2] / "sim"
@@ -185,6 +186,7 @@ def test_a_simulation_that_is_killed_leaves_no_process_behind() -> None:
 )
 def test_seeds_with_the_compiled_table(seed: int) -> None:
     pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
-    outcome = play(seed, SIMULATED_S, engine="native" if seed % seeds.PLAIN < 10 else "mixed")
+    variant = Variant(engine="native" if seed % seeds.PLAIN < 10 else "mixed")
+    outcome = play(seed, SIMULATED_S, variant=variant)
     assert not outcome.failure
     assert outcome.counters["start with the compiled table"]

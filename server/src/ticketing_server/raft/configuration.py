@@ -7,7 +7,7 @@ changes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from ticketing_server.protocol import formats_gen as formats
@@ -127,6 +127,11 @@ class History:
         self.changed_at = base_index
         """The index of the entry that introduced the current configuration."""
         self._steps: list[tuple[int, Configuration]] = [(base_index, base)]
+
+    @property
+    def steps(self) -> Sequence[tuple[int, Configuration]]:
+        """The stored configurations, oldest first, each with the index at which it begins."""
+        return self._steps
 
     def _settle(self) -> None:
         self.changed_at, self.now = self._steps[-1]

@@ -1,0 +1,20 @@
+"""Lets a test run its Raft cores in lockstep with the Rust core."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+sys.path.insert(0, str(Path(__file__).parents[2] / "sim"))
+
+
+@pytest.fixture
+def lockstep(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the scenarios and the network compare each call with the Rust core."""
+    pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+    from ticketing_sim.lockstep import LockstepRaft
+
+    for module in ("raft_network", "raft_scenario"):
+        monkeypatch.setattr(f"{module}.Raft", LockstepRaft)

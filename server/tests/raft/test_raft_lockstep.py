@@ -1,0 +1,115 @@
+"""Tests that the Rust core has Python's defaults, and that lockstep notices what it should."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from inspect import isfunction
+from itertools import count
+
+import pytest
+
+pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+
+import ticketing_native
+from test_raft_network import BATCH_OF_SEEDS, SEEDS, play
+from ticketing_server.cluster import entries
+from ticketing_server.cluster.values import SnapshotPolicy
+from ticketing_server.raft.configuration import Configuration
+from ticketing_server.raft.core import Raft, founding_entry
+from ticketing_server.raft.election_timer import ElectionTimer
+from ticketing_server.raft.messages import ENTRY_OVERHEAD_BYTES, Heartbeat
+from ticketing_server.raft.saves import Saves
+from ticketing_server.raft.state import NodeState, Restored
+from ticketing_server.raft.timing import Timing, Windows
+from ticketing_server.storage.store import Sizes
+from ticketing_server.table import interface
+from ticketing_sim.difference import Difference
+from ticketing_sim.lockstep import LockstepRaft
+
+CLUSTER = Configuration(b"sixteen bytes ..", ((0, 1), (1, 2), (2, 3)), 3)
+HEARTBEAT = Heartbeat(2, 1, 2, 0, 1)
+QUICK_SEEDS = 12
+
+
+def founded(entropy: Iterator[int]) -> LockstepRaft:
+    core = LockstepRaft(1, Restored(), entropy, 0)
+    core.found(founding_entry(CLUSTER), 0)
+    core.take(0)
+    return core
+
+
+def test_both_languages_have_the_same_defaults_and_limits() -> None:
+    assert ticketing_native.defaults() == {
+        "Timing": Timing(),
+        "Windows": Windows(),
+        "SnapshotPolicy": SnapshotPolicy(),
+        "Sizes": Sizes(),
+        "REQUESTS_MAX": entries.REQUESTS_MAX,
+        "BYTES_MAX": entries.BYTES_MAX,
+        "WORK_MAX": interface.WORK_MAX,
+        "SHARE_MAX": interface.SHARE_MAX,
+        "WORK_PER_TURN": interface.WORK_PER_TURN,
+        "ENTRY_OVERHEAD_BYTES": ENTRY_OVERHEAD_BYTES,
+    }
+
+
+@pytest.mark.usefixtures("lockstep")
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        range(QUICK_SEEDS),
+        *(
+            pytest.param(range(first, first + BATCH_OF_SEEDS), marks=pytest.mark.slow)
+            for first in range(QUICK_SEEDS, SEEDS, BATCH_OF_SEEDS)
+        ),
+    ],
+    ids=str,
+)
+def test_random_faults_cause_no_difference(seeds: range) -> None:
+    for seed in seeds:
+        try:
+            network = play(seed)
+        except Difference as error:
+            raise AssertionError(f"seed {seed}: {error}") from error
+        assert {type(core) for core in network.nodes.values()} == {LockstepRaft}
+
+
+def test_every_public_method_is_repeated() -> None:
+    public = {name for name, it in vars(Raft).items() if isfunction(it) and name[0] != "_"}
+    assert public - set(vars(LockstepRaft)) == {"wake_ns"}, "only this one is part of the state"
+
+
+def test_other_effects_are_a_difference(monkeypatch: pytest.MonkeyPatch) -> None:
+    core = founded(count())
+    monkeypatch.setattr(NodeState, "send", lambda self, message: self._now.extend([message] * 2))
+    core.step(HEARTBEAT, 1)
+    with pytest.raises(Difference, match=r"take\(1,\): the result\.now: Python has"):
+        core.take(1)
+
+
+def test_other_state_is_a_difference(monkeypatch: pytest.MonkeyPatch) -> None:
+    core = founded(count())
+    monkeypatch.setattr(Saves, "synced", lambda self, number: None)
+    with pytest.raises(Difference, match=r"stable_index'\]: Python has 0, and Rust has 1"):
+        core.synced(1, 1)
+
+
+@pytest.mark.parametrize(("draws", "word"), [(0, "more"), (2, "fewer")])
+def test_another_count_of_random_numbers_is_a_difference(
+    draws: int, word: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    core = founded(iter(int, 1))
+    monkeypatch.setattr(
+        ElectionTimer, "_draw", lambda self, _: sum(next(self._entropy) for _ in range(draws))
+    )
+    with pytest.raises(Difference, match=f"Rust draws {word} random numbers"):
+        core.step(HEARTBEAT, 1)
+
+
+def test_an_exception_passes_only_if_rust_fails_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(ValueError, match="save 9 was never requested"):
+        founded(count()).synced(9, 1)
+    core = founded(count())
+    monkeypatch.setattr(Saves, "synced", lambda self, number: 1 / 0)
+    with pytest.raises(Difference, match="Python has ZeroDivisionError"):
+        core.synced(1, 1)
