@@ -1,8 +1,8 @@
-"""Makes the helpers in the parent directory importable."""
+"""Makes the simulator and the helpers in the parent directory importable."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parent.parent))
+sys.path[:0] = [str(Path(__file__).parents[1]), str(Path(__file__).parents[2] / "sim")]

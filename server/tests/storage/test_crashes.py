@@ -13,6 +13,8 @@ from faulty_directory import FaultyDirectory, PowerLost
 from history import SMALL, Held, Life, entropy, held_of
 from ticketing_server.storage.store import Opened, Store
 
+pytestmark = pytest.mark.usefixtures("both_stores")
+
 ACTIONS = 14
 FATES = 3
 """How many power failures to simulate at each step. Each one has a random effect on unsynced

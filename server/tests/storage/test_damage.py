@@ -23,6 +23,8 @@ from ticketing_server.storage.records import (
 from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import last_header, segment_name, segments_of
 
+pytestmark = pytest.mark.usefixtures("both_stores")
+
 RECORD_END_BYTES = 4
 """The size of the chained checksum that follows each payload."""
 

@@ -15,6 +15,8 @@ from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Opened, Store, is_full
 
+pytestmark = pytest.mark.usefixtures("both_stores")
+
 
 def begin(directory: FaultyDirectory) -> Opened:
     return Store.open(directory, entropy(), SMALL)

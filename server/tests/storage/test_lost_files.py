@@ -15,6 +15,8 @@ from ticketing_server.storage.records import SECTOR
 from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import segment_name, segments_of
 
+pytestmark = pytest.mark.usefixtures("both_stores")
+
 REJOINS = "have a leader, move this directory away and start with an empty one"
 
 

@@ -12,6 +12,8 @@ from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import segments_of
 
+pytestmark = pytest.mark.usefixtures("both_stores")
+
 MUTATIONS = 60
 FLIP, RANDOM, ZEROS, CUT, LONGER, GONE = range(6)
 

@@ -13,6 +13,8 @@ from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Opened, Sizes, Store
 
+pytestmark = pytest.mark.usefixtures("both_stores")
+
 SMALL = Sizes(64 * 1024, 256 * 1024)
 
 
@@ -134,7 +136,7 @@ def test_what_an_installed_snapshot_made_void_is_removed_after_a_crash(tmp_path:
     with pytest.MonkeyPatch.context() as patch:
         # Simulate a crash after the snapshot is recorded in the log but before the old segments are
         # removed.
-        patch.setattr(store, "drop_below", lambda index: None)
+        patch.setattr(directory, "unlink", lambda name: None)
         store.write([Save(100, HardState(3), installed, ())], install=b"sent by the leader")
     store.write([Save(101, None, None, (batch(21, 3, size=60_000),))])
     directory, opened = reopen(tmp_path, directory)

@@ -1,0 +1,23 @@
+"""Lets a module's tests cover the Rust store too."""
+
+from __future__ import annotations
+
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+
+sys.path.insert(0, str(Path(__file__).parents[2] / "sim"))
+
+
+@pytest.fixture
+def both_stores(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the module's `Store` compare each call with the Rust store, if that is built.
+
+    Otherwise the tests cover only Python, and `test_rust_store.py` reports the skip.
+    """
+    if find_spec("ticketing_native") is not None:
+        from ticketing_sim.twin_store import TwinStore
+
+        monkeypatch.setattr(request.module, "Store", TwinStore)
