@@ -15,6 +15,7 @@ import nox
 
 sys.path.insert(0, str(Path(__file__).parent))
 from tools.environments import development, releasing, serving, table_folder
+from tools.native_node import native_folder
 
 nox.needs_version = ">=2024.4"
 nox.options.default_venv_backend = "none"
@@ -24,15 +25,16 @@ logging.getLogger("nox").addFilter(lambda record: record.msg != "uv binary not f
 
 
 def run(
-    session: nox.Session, *words: str, checks: bool = False, table: str = "", folder: str = ""
-) -> None:
+    session: nox.Session, *words: str, checks: bool = False, table: str = "", node: bool = False,
+    folder: str = "",
+) -> None:  # fmt: skip
     """Run Python in the development environment.
 
     `checks` adds the tools of the slower checks, `table` the compiled lock table with that cargo
-    profile, and `folder` a place to import from.
+    profile, `node` the Rust node for tests, and `folder` a place to import from.
     """
     environment = development(checks=checks)
-    imports = [folder, table_folder(table) if table else None]
+    imports = [folder, table_folder(table) if table else None, native_folder() if node else None]
     variables = environment.variables()
     if any(imports):
         variables["PYTHONPATH"] = os.pathsep.join(str(Path(p).resolve()) for p in imports if p)
@@ -63,7 +65,9 @@ def cluster_demo(session: nox.Session) -> None:
 def tests(session: nox.Session) -> None:
     """Run the fast tests. `-- --only PART` runs one part; other arguments go to pytest."""
     if session.posargs and not session.posargs[0].startswith(("--only", "--list")):
-        run(session, "-m", "pytest", "-q", *session.posargs, checks=True, table="checked")
+        run(
+            session, "-m", "pytest", "-q", *session.posargs, checks=True, table="checked", node=True
+        )
     else:
         run(session, "-m", "tools.checks", "tests", *session.posargs)
 
@@ -106,7 +110,16 @@ def conformance_native(session: nox.Session) -> None:
 def sim(session: nox.Session) -> None:
     """Run the cluster simulator. `-- --help` lists the options, such as `--seed`."""
     table = "checked" if any(word.startswith("--engine") for word in session.posargs) else ""
-    run(session, "-m", "ticketing_sim", *session.posargs, table=table, folder="server/sim")
+    node = any(word.startswith(("--node", "--lockstep")) for word in session.posargs)
+    run(
+        session,
+        "-m",
+        "ticketing_sim",
+        *session.posargs,
+        table=table,
+        node=node,
+        folder="server/sim",
+    )
 
 
 @nox.session

@@ -12,6 +12,7 @@ from ticketing_conformance.adapters.languages import load_languages
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 from tools.checks.tasks import task_parts
 from tools.environments import ROOT
+from tools.native_node import FOLDER as NATIVE_NODE
 from tools.released import COMMITS
 from tools.toolchains import PYTHONS
 
@@ -35,6 +36,11 @@ CI_DAEMON_CASES = (
 )
 CI_CLUSTER_CASES = ("a-queue-over-a-kill", "clients-find-the-leader", "held-back-waiters")
 CI_SEEDS = 8
+CI_RUST_SEEDS = (
+    ("--node=native", "--first=57", "--seeds=3"),
+    ("--node=mixed", "--first=65", "--seeds=3"),
+)
+"""Each has a durable server, and clusters of three and five nodes."""
 PYTEST_OPTIONS = ("-q", "-rfEs", f"--junitxml={REPORTS}/pytest.xml")
 SIMULATOR = {"PYTHONPATH": "server/sim"}
 QUICKSTARTS = "tools/tests/test_quickstarts.py"
@@ -79,6 +85,29 @@ def _after_daemon(part: Part) -> Part:
     return replace(part, commands=[build, *part.commands], missing=lacks("cargo"))
 
 
+def _with_rust_node(part: Part) -> Part:
+    """Return a part that first builds the Rust node for its Python code, if cargo is there."""
+    if lacks("cargo"):
+        return part
+    paths = ":".join(filter(None, (part.environment.get("PYTHONPATH"), str(NATIVE_NODE))))
+    commands = [python("tools.native_node"), *part.commands]
+    return replace(part, commands=commands, environment={**part.environment, "PYTHONPATH": paths})
+
+
+def _in_lockstep(part: Part) -> Part:
+    """Return a part of the simulator that also compares the Raft cores, if Rust's can be built."""
+    if lacks("cargo"):
+        return part
+    commands = [(*command, "--lockstep") for command in part.commands]
+    return _with_rust_node(replace(part, commands=commands))
+
+
+def _rust_simulation(name: str, *runs: Command) -> Part:
+    """Return a part that runs the simulator with the Rust node, once for each list of options."""
+    commands = [python("ticketing_sim", *options) for options in runs]
+    return _with_rust_node(Part(name, commands, SIMULATOR, CORES, missing=lacks("cargo")))
+
+
 def _compatibility(name: str, side: str, *words: str) -> Part:
     """Return a part that runs cases with one side from each released commit."""
     folder = f"conformance/report/released-{name}"
@@ -110,7 +139,8 @@ class Levels:
     def tests(self) -> Iterator[Part]:
         """The unit, model and scenario tests of the server, both tables and every client."""
         for name, folder in PACKAGES_WITH_PYTEST.items():
-            yield self._pytest(f"tests/{name}", f"{folder}/tests", "-m", "not slow")
+            part = self._pytest(f"tests/{name}", f"{folder}/tests", "-m", "not slow")
+            yield _with_rust_node(part) if name == "server" else part
         yield from task_parts("tests")
 
     def lint(self) -> Iterator[Part]:
@@ -156,7 +186,8 @@ class Levels:
         yield _after_daemon(harness("conformance/share", f"--daemon={DAEMON}", workers, *cases))
         yield from self._quick()
         seeds = python("ticketing_sim", f"--seeds={CI_SEEDS}", "--engine", self._engines())
-        yield Part("sim/few", [seeds], self._with_table("server/sim"), slots=CORES)
+        yield _in_lockstep(Part("sim/few", [seeds], self._with_table("server/sim"), slots=CORES))
+        yield _rust_simulation("sim/few-in-rust", *CI_RUST_SEEDS)
         cases = (f"--case=cluster/{name}" for name in CI_CLUSTER_CASES)
         yield replace(harness("cluster/few", *cases), slots=SLOTS)
 
@@ -171,6 +202,7 @@ class Levels:
         """Fuzzing, and the checks that the cases and the simulator find deliberate bugs."""
         yield Part("mutants", [python("tools.mutants")], slots=CORES, builds=frozenset(["python"]))
         yield Part("sim/bugs", [python("ticketing_sim", "--bugs")], SIMULATOR, slots=CORES)
+        yield _rust_simulation("sim/bugs-in-lockstep", ("--bugs", "--lockstep"))
         yield Part("fuzz", [python("ticketing_fuzz")], {"PYTHONPATH": "server/fuzz"}, slots=CORES)
         yield from task_parts("fuzz")
         # Running these needs cargo-fuzz, so they are only compiled.
@@ -213,10 +245,13 @@ class Levels:
         # The runbooks mostly wait for timeouts and alerts, so they take little of the machine.
         runbooks = (str(path.relative_to(ROOT)) for path in sorted(ROOT.glob(RUNBOOKS)))
         yield replace(self._pytest("slow/runbooks", *runbooks), slots=1)
-        yield Part("sim/seeds", [python("ticketing_sim")], SIMULATOR, CORES)
+        yield _in_lockstep(Part("sim/seeds", [python("ticketing_sim")], SIMULATOR, CORES))
+        durable = (("--size=1", f"--node={node}") for node in ("native", "mixed"))
+        yield _rust_simulation("sim/durable-in-rust", *durable)
         yield self._pytest("slow/installs", *INSTALLS)
         for name, folder in PACKAGES_WITH_PYTEST.items():
-            yield self._pytest(f"slow/{name}", f"{folder}/tests", "-m", "slow")
+            part = self._pytest(f"slow/{name}", f"{folder}/tests", "-m", "slow")
+            yield _with_rust_node(part) if name == "server" else part
         yield self._pytest("slow/conformance", "conformance/tests")
         no_installs = [f"--deselect={test}" for test in INSTALLS]
         yield self._pytest("slow/deploy", "deploy/tests", *no_installs)
