@@ -57,8 +57,12 @@ impl Backlog {
 
     /// Return the first and last entry to read from the disk, if the next one needs that.
     pub fn take_unread(&mut self) -> Option<(u64, u64)> {
-        let (first, last) = (self.entries.front()?.index, self.entries.back()?.index.min(self.stored_index));
-        (!self.is_ready() && !std::mem::replace(&mut self.is_reading, true)).then_some((first, last))
+        let first = self.entries.front()?.index;
+        if self.is_ready() || std::mem::replace(&mut self.is_reading, true) {
+            return None;
+        }
+        // A later entry may have replaced a stored one, and the disk keeps the old one until the next sync.
+        Some((first, self.entries.iter().rfind(|entry| entry.payload.cached().is_none())?.index))
     }
 
     /// Whether the entries from `first` on are still wanted. A snapshot may have replaced them.
