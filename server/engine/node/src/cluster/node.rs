@@ -100,6 +100,7 @@ impl<S> ClusterNode<S> {
             restored = Restored::default();
         }
         let raft = Raft::new(settings.node_id, restored, jitter, now as i64, settings.timing, settings.windows)?;
+        replica.check_start(&raft)?;
         let mut node = ClusterNode {
             members: Membership::new(settings.clone(), &raft, ids),
             readiness: Readiness::default(),

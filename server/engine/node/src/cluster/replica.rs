@@ -8,10 +8,15 @@ use super::entries::Noop;
 use crate::dispatcher::Limits;
 use crate::fields::Fields;
 use crate::formats_gen::{CHECKSUM_BYTES, REPLICA_HEAD_BYTES};
+use crate::raft::core::Raft;
 use crate::raft::messages::{Entry, BATCH, NOOP};
 
 /// Cluster time must stay below this value, so that deadlines can be serialised.
 const STAMP_END: u64 = 1 << 63;
+/// No server counts this far, so a counter that starts below it can't overflow.
+const COUNT_END: u64 = 1 << 62;
+/// Tokens start from the clock or from `--tokens-above`, which both stay far below this.
+const TOKEN_END: u64 = 3 * COUNT_END;
 
 pub type Checksum = [u8; CHECKSUM_BYTES];
 
@@ -71,6 +76,9 @@ impl Replica {
             let index = entry.index;
             return Err(format!("entry {index} needs table version {table_version}, this server has {TABLE_VERSION}"));
         }
+        if token_floor >= TOKEN_END {
+            return Err(format!("the token floor must be less than {TOKEN_END} (got {token_floor})"));
+        }
         if entry.term <= self.table.term {
             return Err(format!("term {} after term {}", entry.term, self.table.term));
         }
@@ -83,6 +91,24 @@ impl Replica {
             entry.stamp,
         );
         Ok(())
+    }
+
+    /// Refuse a stored state that has valid checksums, but from which a node couldn't count on.
+    pub fn check_start(&self, raft: &Raft) -> Result<(), String> {
+        let (term, last_term) = (raft.term, raft.log.last_term());
+        if last_term > term {
+            return Err(format!("the log reaches term {last_term}, but the node is in term {term}"));
+        }
+        let counters = [
+            ("term", term, COUNT_END),
+            ("last index", raft.log.last_index(), COUNT_END),
+            ("join number", self.table.next_join, COUNT_END),
+            ("last token", self.table.last_token, TOKEN_END),
+        ];
+        match counters.into_iter().find(|(_, count, end)| count >= end) {
+            Some((name, count, end)) => Err(format!("the {name} must be less than {end} (got {count})")),
+            None => Ok(()),
+        }
     }
 
     pub fn forget_results(&mut self) {
