@@ -202,6 +202,7 @@ def test_nobody_there_and_somebody_else(server: ServerThread, capsys: Capture) -
 def test_a_server_that_dies_during_a_call(capsys: Capture) -> None:
     def die_after_the_request(listener: socket.socket) -> None:
         with listener:
+            listener.accept()[0].close()  # The first connection tries the Connect protocol.
             connection, _ = listener.accept()
         with connection:
             connection.sendall(b"\0\0\0\4\0\0\0\0\0")  # An empty HTTP/2 SETTINGS frame.

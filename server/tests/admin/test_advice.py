@@ -10,7 +10,7 @@ import sys
 
 import pytest
 from ticketing_server import cli, serve
-from ticketing_server.admin.cli import calls
+from ticketing_server.admin.cli import over_grpc
 from ticketing_server.admin.cli.command import main
 from ticketing_server.admin.cli.target import Target
 from ticketing_server.settings.addresses import Address
@@ -25,8 +25,8 @@ def test_only_a_refused_connection_means_that_no_server_listens(
     def fail(address: Address, timeout_s: float) -> None:
         raise error
 
-    monkeypatch.setattr(calls, "_probe", fail)
-    text = str(calls._unreachable(Target(Address("127.0.0.1", 1)), "failed to connect"))
+    monkeypatch.setattr(over_grpc, "_probe", fail)
+    text = str(over_grpc._unreachable(Target(Address("127.0.0.1", 1)), "failed to connect"))
     assert f"({error.strerror})" in text
     assert "start the server" not in text
 
@@ -65,7 +65,7 @@ def test_an_error_of_the_system_is_no_bug_and_no_taken_port(
 
     monkeypatch.setattr(serve.Server, "prepare", fail)
     assert cli.main(["--check", "--listen", "127.0.0.1:0"]) == 1
-    monkeypatch.setattr(calls, "_credentials", fail)
+    monkeypatch.setattr(over_grpc, "_credentials", fail)
     assert main(["status", "--tls"]) == 1
     said = capsys.readouterr().err
     assert said.count("the operating system reports an error: [Errno 24] Too many open") == 2

@@ -1,7 +1,7 @@
 """Administration: the server's gRPC service and the `ticketing-admin` command.
 
 `spec/admin.proto` defines the service, and `guard` checks the callers' secrets. Only
-`service.listening` and `cli.calls` import gRPC, and both are imported lazily.
+`service.listening` and `cli.over_grpc` import gRPC, and both are imported lazily.
 """
 
 import os
