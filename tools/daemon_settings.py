@@ -1,6 +1,6 @@
 """Generates ticketingd's table of settings from that of `ticketing-server`.
 
-In CI, an outdated file is an error.
+It runs `daemon_messages` too. In CI, an outdated file is an error.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from ticketing_server.protocol.constants_gen import KEEPALIVE_S_CLUSTER
 from ticketing_server.settings import values
 from ticketing_server.settings.table import SETTINGS, Setting
 
+from tools import daemon_messages
 from tools.deploy_page import DAEMON_SETTINGS, field_of
 from tools.environments import ROOT
 
@@ -21,8 +22,6 @@ REFUSED = {
     "/status and the console": "http-host http-token-file",
     "clusters": "cluster slot peer-listen advertise cluster-secret-file cluster-secret"
     " peer-tls-cert peer-tls-key peer-tls-ca",
-    "administration": "admin-listen admin-secret-file admin-secret admin-tls-cert admin-tls-key"
-    " admin-tls-client-ca",
     "a choice of event loop and lock table": "loop engine",
 }
 """What only `ticketing-server` has, and the settings for it. ticketingd has all the others."""
@@ -36,12 +35,15 @@ REWORDED = {
     ),
     "restart-grace": (" or a whole cluster", ""),
     "failover-grace": (" or a change of leader", ""),
+    "admin-listen": (" (gRPC)", ""),
+    "admin-secret-file": (" and for actions in the console", ""),
 }
 """The parts of descriptions that mention something refused, and their replacements."""
 
 _KINDS: dict[object, str] = {
     values.parse_listen: "ClientAddresses",
     values.parse_http_listen: "HttpAddresses",
+    values.parse_addresses: "AdminAddresses",
     values.parse_path: "File",
 }
 _TEMPLATE = """\
@@ -60,6 +62,7 @@ pub struct Setting {
 pub enum Kind {
     ClientAddresses,
     HttpAddresses,
+    AdminAddresses,
     File,
     Directory,
     Count(u64, u64),
@@ -79,7 +82,7 @@ name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> S
 pub const SETTINGS: &[Setting] = &[
 %s];
 
-/// What only `ticketing-server` has, and the settings for it. Two of the names are only variables.
+/// What only `ticketing-server` has, and the settings for it. One of the names is only a variable.
 #[rustfmt::skip]
 pub const REFUSED: &[(&str, &[&str])] = &[
 %s];
@@ -128,6 +131,7 @@ def table() -> str:
 
 
 def main() -> None:
+    daemon_messages.main()
     if DAEMON_SETTINGS.read_text("utf-8") == table():
         return
     if "CI" in os.environ:

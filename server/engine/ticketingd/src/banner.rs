@@ -18,7 +18,7 @@ pub fn joined(items: impl IntoIterator<Item = impl ToString>, separator: &str) -
 
 /// Write the ready file and the banner.
 pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
-    let [listen, http_listen] = server.addresses();
+    let [listen, http_listen, admin_listen] = server.addresses();
     let mode = if settings.data_dir.is_some() { "durable" } else { "memory" };
     let is_new = server.core.node().is_some_and(|node| node.is_new);
     let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
@@ -27,7 +27,8 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     };
     if let Some(path) = &settings.ready_file {
         let lines = (listen.iter().map(|address| format!("listen={address}\n")))
-            .chain(http_listen.iter().map(|address| format!("http-listen={address}\n")));
+            .chain(http_listen.iter().map(|address| format!("http-listen={address}\n")))
+            .chain(admin_listen.iter().map(|address| format!("admin-listen={address}\n")));
         write_whole(path, &format!("url={url}\n{}mode={mode}\npid={}\n", joined(lines, ""), std::process::id()))
             .map_err(|error| {
                 format!("--ready-file must be a file that the server can write (got {path:?}: {error})")
@@ -43,6 +44,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             ("engine", Value::text("ticketingd")),
             ("url", Value::text(&url)),
             ("listen", Value::list(&listen)),
+            ("admin_listen", Value::list(&admin_listen)),
             ("restart_grace_s", Value::seconds(grace_ms * 1_000_000)),
             ("secrets", Value::list(names)),
             ("tls", Value::plain(settings.tls.is_some())),
@@ -82,8 +84,9 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         ("secret", secret),
         ("metrics", http_listen.first().map_or("off".into(), |it| format!("http://{}/metrics", it.reachable()))),
     ];
-    let rows = rows.map(|(name, value)| format!("  {name:<10} {value}\n"));
-    server.log().raw(format!("ticketingd {VERSION} is ready\n{}", rows.concat()));
+    let admin = (!admin_listen.is_empty()).then(|| ("admin", joined(&admin_listen, ", ")));
+    let rows = rows.into_iter().chain(admin).map(|(name, value)| format!("  {name:<10} {value}\n"));
+    server.log().raw(format!("ticketingd {VERSION} is ready\n{}", joined(rows, "")));
     Ok(())
 }
 

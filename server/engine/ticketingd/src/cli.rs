@@ -25,6 +25,8 @@ use crate::{certificates, VERSION};
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long admin calls may go on after the last client has left.
+const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub const EXIT_DATA_DIR: u8 = 4;
 pub const EXIT_DISK: u8 = 5;
 const USAGE: &str = "\
@@ -241,7 +243,7 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> R
     }
     announce(server, settings)?;
     system::notify("READY=1");
-    while !stop.load(SeqCst) {
+    while !stop.load(SeqCst) && !server.is_stop_asked() {
         if reload.swap(false, SeqCst) {
             server.reload();
         }
@@ -253,6 +255,10 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> R
     server.drain();
     let begun = Instant::now();
     while server.has_connections() && begun.elapsed() < Duration::from_millis(DRAIN_TIMEOUT_MS.into()) {
+        server.turn()?;
+    }
+    let begun = Instant::now();
+    while server.has_admin_calls() && begun.elapsed() < ADMIN_STOP_TIMEOUT {
         server.turn()?;
     }
     Ok(())

@@ -1,11 +1,12 @@
 //! A Ticketing server that behaves like `ticketing-server`, the reference. It leaves the locking rules to
 //! the crate `ticketing-table`, and the rules for clients and the log to `ticketing-node`.
 //!
-//! `http` and `metrics` do no I/O. `driver` connects everything to sockets and files.
+//! `admin`, `http` and `metrics` do no I/O. `driver` connects everything to sockets and files.
 
 // The only exceptions are three calls into the C library, in `driver/memory.rs`.
 #![deny(unsafe_code)]
 
+pub mod admin;
 mod banner;
 mod certificates;
 pub mod cli;

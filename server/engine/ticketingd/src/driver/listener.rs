@@ -37,6 +37,15 @@ pub struct Accepted {
 impl Listener {
     /// Listen on every address that each host name resolves to. An error names `flag`.
     pub fn bind_all(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
+        Listener::bind_each(flag, addresses, false)
+    }
+
+    /// Like `bind_all`, but only the server's user can open a Unix socket.
+    pub fn bind_all_private(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
+        Listener::bind_each(flag, addresses, true)
+    }
+
+    fn bind_each(flag: &str, addresses: &[Address], is_private: bool) -> Result<Vec<Listener>, String> {
         let mut listeners = Vec::new();
         for address in addresses {
             // `0.0.0.0:PORT,[::]:PORT` asks for every interface, also of a kernel without IPv6.
@@ -45,7 +54,7 @@ impl Listener {
             if is_twin && Socket::new(Domain::IPV6, Type::STREAM, None).is_err() {
                 continue;
             }
-            listeners.extend(Listener::bind(address).map_err(|error| {
+            listeners.extend(Listener::bind(address, is_private).map_err(|error| {
                 let is_taken = error.kind() == ErrorKind::AddrInUse && !address.is_unix();
                 format!("{flag} {address}: {error}{}", if is_taken { "\n  port 0 picks a free port" } else { "" })
             })?);
@@ -53,7 +62,8 @@ impl Listener {
         Ok(listeners)
     }
 
-    fn bind(address: &Address) -> io::Result<Vec<Listener>> {
+    #[cfg_attr(not(unix), allow(unused_variables))]
+    fn bind(address: &Address, is_private: bool) -> io::Result<Vec<Listener>> {
         match address {
             Address::Tcp(host, port) => {
                 let mut resolved: Vec<_> = (host.as_str(), *port).to_socket_addrs()?.collect();
@@ -73,7 +83,7 @@ impl Listener {
             }
             #[cfg(unix)]
             Address::Unix(path) => {
-                let bound = Bound::Unix(unix::Listener::bind(path)?);
+                let bound = Bound::Unix(unix::Listener::bind(path, is_private)?);
                 Ok(vec![Listener { bound, address: address.clone(), is_ready: false }])
             }
             #[cfg(not(unix))]
@@ -140,9 +150,10 @@ impl Listener {
 #[cfg(unix)]
 mod unix {
     use std::io::{self, ErrorKind};
-    use std::os::unix::fs::{FileTypeExt, MetadataExt};
+    use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 
     use mio::net::{UnixListener, UnixStream};
+    use socket2::{Domain, SockAddr, Socket, Type};
 
     pub struct Listener {
         pub socket: UnixListener,
@@ -154,15 +165,26 @@ mod unix {
         std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
     }
 
+    /// Nobody can connect before `listen`, so the mode is set in time. A umask would affect other threads.
+    fn bind_private(path: &str) -> io::Result<UnixListener> {
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&SockAddr::unix(path)?)?;
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
+        socket.listen(super::BACKLOG)?;
+        Ok(UnixListener::from_std(socket.into()))
+    }
+
     impl Listener {
         /// Listen at `path`, and replace a socket there on which nobody listens.
-        pub fn bind(path: &str) -> io::Result<Self> {
+        pub fn bind(path: &str, is_private: bool) -> io::Result<Self> {
             let is_abandoned = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket())
                 && UnixStream::connect(path).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
             if is_abandoned {
                 std::fs::remove_file(path)?;
             }
-            Ok(Listener { socket: UnixListener::bind(path)?, path: path.into(), file: file_at(path) })
+            let socket = if is_private { bind_private(path) } else { UnixListener::bind(path) }?;
+            Ok(Listener { socket, path: path.into(), file: file_at(path) })
         }
     }
 

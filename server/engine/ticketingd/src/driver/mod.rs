@@ -1,6 +1,7 @@
 //! The event loop. In each turn, it reads a bounded share from each connection that has input, runs
 //! the dispatcher once, and writes once to each connection that has output.
 
+mod admin;
 pub mod core;
 mod disk;
 mod listener;
@@ -14,6 +15,7 @@ pub mod snapshot_waiters;
 pub mod socket;
 pub mod system;
 pub mod threads;
+mod updates;
 mod watch;
 mod web;
 
@@ -24,12 +26,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token, Waker};
-use ticketing_node::dispatcher::Secret;
 use ticketing_node::dispatcher::{Dispatcher, State, PART_BYTES};
 use ticketing_node::log::{Level, Log, Value};
 use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
+use self::admin::Admin;
 use self::core::{Core, InMemory};
 use self::listener::{Accepted, Listener};
 use self::node_driver::NodeDriver;
@@ -40,7 +42,7 @@ use self::system::clock_ns;
 use self::watch::{Update, Watcher};
 use self::web::Web;
 use crate::cli::Failure;
-use crate::settings::tls::{explain, Configs};
+use crate::settings::tls::{explain, Configs, TlsFiles};
 use crate::settings::values::Address;
 use crate::settings::Settings;
 
@@ -66,6 +68,7 @@ const EVENTS_MAX: usize = 1024;
 enum Source {
     Client(u32),
     Visitor(u32),
+    Caller(u32),
     Listener,
     /// Another thread has a result.
     Thread,
@@ -73,7 +76,7 @@ enum Source {
 
 impl Source {
     /// How many numbers fit into a token on any system.
-    const NUMBERS: u32 = 1 << 30;
+    const NUMBERS: u32 = 1 << 29;
 }
 
 impl From<Source> for Token {
@@ -81,19 +84,21 @@ impl From<Source> for Token {
         let (number, kind) = match source {
             Source::Client(number) => (number, 0),
             Source::Visitor(number) => (number, 1),
-            Source::Listener => (0, 2),
-            Source::Thread => (0, 3),
+            Source::Caller(number) => (number, 2),
+            Source::Listener => (0, 3),
+            Source::Thread => (0, 4),
         };
-        Token((number as usize) << 2 | kind)
+        Token((number as usize) << 3 | kind)
     }
 }
 
 impl From<Token> for Source {
     fn from(Token(token): Token) -> Source {
-        match (token & 3, (token >> 2) as u32) {
+        match (token & 7, (token >> 3) as u32) {
             (0, number) => Source::Client(number),
             (1, number) => Source::Visitor(number),
-            (2, _) => Source::Listener,
+            (2, number) => Source::Caller(number),
+            (3, _) => Source::Listener,
             _ => Source::Thread,
         }
     }
@@ -105,6 +110,8 @@ pub struct Server<C> {
     events: Events,
     listeners: Vec<Listener>,
     web: Web,
+    /// None if the admin port is closed.
+    admin: Option<Box<Admin>>,
     tls: Option<Arc<Configs>>,
     watcher: (Sender<()>, Receiver<Update>),
     queues: Queues,
@@ -116,6 +123,14 @@ pub struct Server<C> {
     /// If the next turn ends after this time, the server has stalled since then.
     stalls_at_ns: u64,
     lags_ns: [u64; LAG_SAMPLES],
+}
+
+fn all_listeners<'a>(
+    clients: &'a mut [Listener],
+    web: &'a mut Web,
+    admin: &'a mut Option<Box<Admin>>,
+) -> impl Iterator<Item = &'a mut Listener> {
+    clients.iter_mut().chain(&mut web.listeners).chain(admin.iter_mut().flat_map(|admin| &mut admin.listeners))
 }
 
 impl Server<InMemory> {
@@ -134,8 +149,16 @@ impl Server<NodeDriver> {
 impl<C: Core> Server<C> {
     /// Load the TLS files, create the core, and listen on all addresses.
     fn start(settings: &Settings, core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>) -> Result<Self, Failure> {
-        let pems = settings.tls.clone().map(|files| files.read().map(|pems| (files, pems))).transpose()?;
-        let tls = pems.as_ref().map(|(files, pems)| files.load(pems)).transpose()?;
+        let (mut pems, mut expiries) = (Vec::new(), Vec::new());
+        let mut load = |name, files: &Option<TlsFiles>| -> Result<_, String> {
+            let Some(files) = files else { return Ok(None) };
+            let read = files.read()?;
+            let tls = files.load(&read)?;
+            pems.push((name, files.clone(), read));
+            expiries.extend(tls.expiries);
+            Ok(Some(tls.configs))
+        };
+        let (tls, admin_tls) = (load(watch::TLS, &settings.tls)?, load(watch::ADMIN_TLS, &settings.admin.tls)?);
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), Source::Thread.into())?);
         let mut core = core(waker.clone())?;
@@ -143,11 +166,15 @@ impl<C: Core> Server<C> {
         let mut listeners = Listener::bind_all("--listen", &settings.listen).map_err(Failure::Bind)?;
         let mut web = Web::default();
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen).map_err(Failure::Bind)?;
-        web.process.expiries = tls.as_ref().map_or(Vec::new(), |tls| tls.expiries.clone());
-        for listener in listeners.iter_mut().chain(&mut web.listeners) {
+        web.process.expiries = expiries;
+        let admin =
+            (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls).map(Box::new));
+        let mut admin = admin.transpose().map_err(Failure::Bind)?;
+        for listener in all_listeners(&mut listeners, &mut web, &mut admin) {
             poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
         }
-        let watcher = Watcher::new(settings.access.clone(), pems);
+        let admin_secret_file = settings.admin.secret_file.clone().filter(|_| admin.is_some());
+        let watcher = Watcher::new(settings.access.clone(), admin_secret_file, pems);
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
         let now = clock_ns();
         Ok(Server {
@@ -156,7 +183,8 @@ impl<C: Core> Server<C> {
             events: Events::with_capacity(EVENTS_MAX),
             listeners,
             web,
-            tls: tls.map(|tls| tls.configs),
+            admin,
+            tls,
             watcher: threads::start_watching(watcher, move || _ = waker.wake()),
             queues: Queues::default(),
             pace: Pace::default(),
@@ -169,9 +197,10 @@ impl<C: Core> Server<C> {
         })
     }
 
-    /// Return the addresses for clients and those for HTTP.
-    pub fn addresses(&self) -> [Vec<Address>; 2] {
-        [&self.listeners, &self.web.listeners].map(|all| all.iter().map(|it| it.address.clone()).collect())
+    /// Return the addresses for clients, for HTTP and for administration.
+    pub fn addresses(&self) -> [Vec<Address>; 3] {
+        let admin = self.admin.as_ref().map_or(&[][..], |admin| &admin.listeners);
+        [&self.listeners, &self.web.listeners, admin].map(|all| all.iter().map(|it| it.address.clone()).collect())
     }
 
     pub fn log(&mut self) -> &mut Log {
@@ -180,6 +209,15 @@ impl<C: Core> Server<C> {
 
     pub fn has_connections(&self) -> bool {
         self.core.view().connections.len() > 0
+    }
+
+    /// Whether an operator has called `Drain`.
+    pub fn is_stop_asked(&self) -> bool {
+        self.admin.as_ref().is_some_and(|admin| admin.is_stop_asked)
+    }
+
+    pub fn has_admin_calls(&self) -> bool {
+        self.admin.as_ref().is_some_and(|admin| admin.has_calls())
     }
 
     /// Stop accepting connections, and ask all clients to leave in the next turn.
@@ -228,6 +266,7 @@ impl<C: Core> Server<C> {
         if now > self.stalls_at_ns {
             self.core.dispatcher().discount_stall(now - self.stalls_at_ns, now);
             self.web.discount_stall(now - self.stalls_at_ns);
+            self.admin.iter_mut().for_each(|admin| admin.discount_stall(now - self.stalls_at_ns));
         }
         self.stalls_at_ns = now + GAP_NS_MAX;
         self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
@@ -241,6 +280,10 @@ impl<C: Core> Server<C> {
         }
         self.limit_memory(now);
         self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &self.core, now));
+        if let Some(admin) = &mut self.admin {
+            let loop_lag_ns = self.web.process.loop_lag_ns;
+            self.due_ns = self.due_ns.min(admin.turn(self.poll.registry(), &mut self.core, loop_lag_ns, now));
+        }
         if self.queues.has_input() || self.listeners.iter().any(|listener| listener.is_ready) {
             self.due_ns = now;
         }
@@ -271,8 +314,11 @@ impl<C: Core> Server<C> {
                 }
                 Source::Client(_) => {}
                 Source::Visitor(number) => self.web.on_event(number, event),
+                Source::Caller(number) => self.admin.iter_mut().for_each(|admin| admin.on_event(number, event)),
                 // There are few listeners, and trying one in vain is cheap.
-                Source::Listener => self.listeners.iter_mut().chain(&mut self.web.listeners).for_each(Listener::retry),
+                Source::Listener => {
+                    all_listeners(&mut self.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry)
+                }
                 Source::Thread => has_updates = true,
             }
         }
@@ -290,41 +336,7 @@ impl<C: Core> Server<C> {
             .dispatcher()
             .expect_buffered(|socket| if socket.may_have_input() { socket.buffered_bytes() } else { 0 });
         // A listener that ran out of descriptors gets no new event for the connections that wait.
-        self.listeners.iter_mut().chain(&mut self.web.listeners).for_each(Listener::retry);
-    }
-
-    fn use_update(&mut self, update: Update, now: u64) {
-        let what = |name| vec![("what", Value::text(name))];
-        match update {
-            Update::Access(found) => {
-                for problem in found.without_rule() {
-                    self.log().always(Level::Error, "settings", &problem, Vec::new());
-                }
-                for warning in found.warnings() {
-                    self.log().always(Level::Warning, "settings", &warning, Vec::new());
-                }
-                self.use_secrets(found.secrets, Level::Info, "reloaded", now);
-            }
-            Update::Narrowed(secrets) => self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now),
-            Update::Tls(tls) => {
-                (self.tls, self.web.process.expiries) = (Some(tls.configs), tls.expiries);
-                self.log().always(Level::Info, "reloaded", "", what("tls"));
-            }
-            Update::Failing(file, why) => {
-                self.web.process.failing.insert(file, why.is_some());
-                if let Some(why) = why {
-                    let fields = what(if file == watch::TLS { "tls" } else { "secrets" });
-                    self.log().always(Level::Error, "reload_failed", &why, fields);
-                }
-            }
-            Update::Done => system::notify("READY=1"),
-        }
-    }
-
-    fn use_secrets(&mut self, secrets: Vec<Secret>, level: Level, event: &str, now: u64) {
-        let names = Value::list(secrets.iter().map(|secret| &secret.name));
-        self.core.dispatcher().replace_secrets(secrets, now);
-        self.log().always(level, event, "", vec![("what", Value::text("secrets")), ("names", names)]);
+        all_listeners(&mut self.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry);
     }
 
     /// Read from each queued client once, and return the number of bytes.

@@ -144,6 +144,11 @@ impl Socket {
         self.opening.is_some() || self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
     }
 
+    /// Return the peer's own certificate in DER, if it has sent one.
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        Some(self.tls.as_ref()?.peer_certificates()?.first()?)
+    }
+
     /// Whether the next step of the TLS handshake costs a signature.
     fn is_unsigned(&self) -> bool {
         let awaits_retry = |tls: &ServerConnection| {

@@ -1,28 +1,46 @@
 //! Reloads the secret, access and TLS files when they change, and keeps reporting those that fail.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use ticketing_node::dispatcher::Secret;
 use ticketing_node::SECOND;
 
 use crate::settings::access::{Access, Contents};
+use crate::settings::admin::read_secrets;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
 
 /// The names of the files in metrics.
 const ACCESS_FILES: [&str; 2] = ["secret-file", "access-file"];
+const ADMIN_SECRET_FILE: &str = "admin-secret-file";
 pub const TLS: &str = "tls";
+pub const ADMIN_TLS: &str = "admin-tls";
 const REPEAT_NS: u64 = 60 * SECOND;
 
 pub enum Update {
     Access(Access),
     /// One file is broken, but the other has taken access away.
     Narrowed(Vec<Secret>),
-    Tls(Tls),
+    AdminSecrets(Vec<Secret>),
+    /// The name is `TLS` or `ADMIN_TLS`.
+    Tls(&'static str, Tls),
     /// Why a file can't be loaded, or None if it can be loaded again.
     Failing(&'static str, Option<String>),
     /// A reload that was asked for is complete.
     Done,
 }
+
+/// Return the log's field `what` for a file's name in metrics.
+pub fn subject(file: &str) -> &'static str {
+    match file {
+        TLS => "tls",
+        ADMIN_SECRET_FILE | ADMIN_TLS => "admin",
+        _ => "secrets",
+    }
+}
+
+/// A file's contents, or the reason why it can't be read.
+type Read<T> = Result<T, String>;
 
 /// What a file contained when it was last used, and when it was last looked at.
 struct Watched<T> {
@@ -53,36 +71,39 @@ pub struct Watcher {
     in_use: Access,
     is_file: [bool; 2],
     contents: Watched<Contents>,
-    tls: Option<(TlsFiles, Watched<Result<Pems, String>>)>,
+    admin_secrets: Option<(PathBuf, Watched<Read<Vec<Secret>>>)>,
+    tls: Vec<(&'static str, TlsFiles, Watched<Read<Pems>>)>,
     /// For each file that can't be loaded, the reason and when to report it next.
     failing: BTreeMap<&'static str, (String, u64)>,
 }
 
 impl Watcher {
     /// Watch these files, given with the contents that are in use.
-    pub fn new(access: Access, tls: Option<(TlsFiles, Pems)>) -> Self {
+    pub fn new(access: Access, admin_secret_file: Option<PathBuf>, tls: Vec<(&'static str, TlsFiles, Pems)>) -> Self {
         // A pipe, such as the shell's `<(command)`, can be read only once.
         let is_file = [&access.secret_file, &access.access_file].map(|it| it.as_ref().is_some_and(|it| it.is_file()));
-        let tls = tls.filter(|(files, _)| files.paths().all(|path| path.is_file()));
+        let admin_secret_file = admin_secret_file.filter(|path| path.is_file());
+        let tls = tls.into_iter().filter(|(_, files, _)| files.paths().all(|path| path.is_file()));
         let mut contents = access.read_again([false; 2]);
         if let (Ok(secrets), true) = (&mut contents.0, is_file[0]) {
             // This is how the secret file yields them.
             secrets.iter_mut().for_each(|secret| secret.prefix = Some(Vec::new()));
         }
         Watcher {
+            admin_secrets: admin_secret_file.map(|path| (path, Watched::new(Ok(access.admin_secrets.clone())))),
             first: access.clone(),
             in_use: access,
             is_file,
             contents: Watched::new(contents),
-            tls: tls.map(|(files, used)| (files, Watched::new(Ok(used)))),
+            tls: tls.map(|(name, files, used)| (name, files, Watched::new(Ok(used)))).collect(),
             failing: BTreeMap::new(),
         }
     }
 
     /// Return the names of the files that are watched.
-    pub fn files(&self) -> impl Iterator<Item = &'static str> {
-        let all = ACCESS_FILES.into_iter().zip(self.is_file).chain([(TLS, self.tls.is_some())]);
-        all.filter_map(|(file, is_watched)| is_watched.then_some(file))
+    pub fn files(&self) -> impl Iterator<Item = &'static str> + '_ {
+        let all = ACCESS_FILES.into_iter().zip(self.is_file).chain([(ADMIN_SECRET_FILE, self.admin_secrets.is_some())]);
+        all.filter_map(|(file, is_watched)| is_watched.then_some(file)).chain(self.tls.iter().map(|tls| tls.0))
     }
 
     /// Read the files, and return what the server has to do.
@@ -99,12 +120,13 @@ impl Watcher {
             }
             outcomes.extend(ACCESS_FILES.into_iter().zip(problems));
         }
-        if let Some((files, watched)) = &mut self.tls {
+        outcomes.extend(self.poll_admin_secrets(is_asked, &mut updates));
+        for (name, files, watched) in &mut self.tls {
             // Whether a certificate is accepted may depend on the time.
-            let is_retry = self.failing.get(TLS).is_some_and(|&(_, due_ns)| due_ns <= now);
+            let is_retry = self.failing.get(name).is_some_and(|&(_, due_ns)| due_ns <= now);
             if let Some(found) = watched.look(files.read(), is_asked || is_retry) {
                 let loaded = found.as_ref().map_err(String::clone).and_then(|pems| files.load(pems));
-                outcomes.push((TLS, loaded.map(|tls| updates.push(Update::Tls(tls))).err()));
+                outcomes.push((name, loaded.map(|tls| updates.push(Update::Tls(name, tls))).err()));
             }
         }
         // The metric changes first, so that it is right for whoever has seen the log line.
@@ -112,6 +134,35 @@ impl Watcher {
         reports.append(&mut updates);
         reports.extend(is_asked.then_some(Update::Done));
         reports
+    }
+
+    /// Read the admin secrets. If they were loaded or refused, return the file's name and its problem.
+    ///
+    /// This file and the clients' files are refused while they share a restricted secret. A change on
+    /// either side may end that, so the other side is then tried again.
+    fn poll_admin_secrets(
+        &mut self,
+        is_asked: bool,
+        updates: &mut Vec<Update>,
+    ) -> Option<(&'static str, Option<String>)> {
+        let (path, watched) = self.admin_secrets.as_mut()?;
+        let (access, known) = (&self.in_use, &self.in_use.admin_secrets);
+        let found = read_secrets(path).and_then(|found| {
+            let added = found.iter().filter(|new| known.iter().all(|old| old.value != new.value));
+            access.check_apart(&Vec::from_iter(added.cloned())).map(|()| found)
+        });
+        let problem = match watched.look(found, is_asked)? {
+            Ok(found) => {
+                self.in_use.admin_secrets.clone_from(found);
+                updates.push(Update::AdminSecrets(found.clone()));
+                if self.failing.contains_key(ACCESS_FILES[1]) {
+                    self.contents.used.1 = Err(String::new());
+                }
+                None
+            }
+            Err(why) => Some(format!("{}: {why}", path.display())),
+        };
+        Some((ADMIN_SECRET_FILE, problem))
     }
 
     /// Record how loading these files went, and return the reports that are due.
@@ -149,8 +200,9 @@ mod tests {
         let path = std::env::temp_dir().join(format!("ticketingd-watch-{}", std::process::id()));
         std::fs::write(&path, "").unwrap();
         let secrets = vec![Secret::new("default", b"a-secret").unwrap()];
-        let access = Access { secret_file: Some(path.clone()), secrets, access_file: None, rules: Vec::new() };
-        let (mut watcher, mut reports) = (Watcher::new(access, None), Vec::new());
+        let (rules, admin_secrets) = Default::default();
+        let access = Access { secret_file: Some(path.clone()), secrets, access_file: None, rules, admin_secrets };
+        let (mut watcher, mut reports) = (Watcher::new(access, None, Vec::new()), Vec::new());
         for second in (0..300).step_by(2) {
             if second == 130 {
                 std::fs::write(&path, "a-secret").unwrap();

@@ -26,6 +26,8 @@ pub struct Access {
     pub secrets: Vec<Secret>,
     pub access_file: Option<PathBuf>,
     pub rules: Vec<Rule>,
+    /// These open all keys, so none of them may be a restricted secret too.
+    pub admin_secrets: Vec<Secret>,
 }
 
 /// What the secret file and the access file contain.
@@ -53,7 +55,20 @@ impl Access {
             prefixes.push(first.map(|(_, prefix)| prefix.clone()));
         }
         self.secrets.iter_mut().zip(prefixes).for_each(|(secret, prefix)| secret.prefix = prefix);
+        self.check_apart(&self.admin_secrets)?;
         Ok(self)
+    }
+
+    /// Return an error if a restricted secret is one of these admin secrets.
+    pub fn check_apart(&self, admin_secrets: &[Secret]) -> Parsed<()> {
+        let mut restricted = self.secrets.iter().filter(|secret| secret.prefix.as_deref() != Some(&[]));
+        match restricted.find(|secret| admin_secrets.iter().any(|it| it.value == secret.value)) {
+            Some(Secret { name, .. }) => Err(format!(
+                "the secret '{name}' is restricted, but would also open administration (--admin-secret-file); use \
+                 another secret for that"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Read the secret file and the access file again, each only if it is reloadable.

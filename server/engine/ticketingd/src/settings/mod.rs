@@ -1,6 +1,7 @@
 //! Checks all settings before the server starts. An error is a sentence for the operator.
 
 pub mod access;
+pub mod admin;
 pub mod as_written;
 mod lines;
 pub mod memory;
@@ -19,9 +20,10 @@ use ticketing_node::explain;
 use ticketing_node::log::Level;
 
 use self::access::Access;
+use self::admin::AdminSettings;
 use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::memory::Budget;
-use self::sources::{Given, SECRET_VARIABLE};
+use self::sources::{Given, ADMIN_SECRET_VARIABLE, SECRET_VARIABLE};
 use self::tls::TlsFiles;
 use self::values::Address;
 
@@ -44,6 +46,7 @@ fn limits(given: &Given) -> Result<Limits, String> {
 pub struct Settings {
     pub listen: Vec<Address>,
     pub http_listen: Vec<Address>,
+    pub admin: AdminSettings,
     pub access: Access,
     pub tls: Option<TlsFiles>,
     /// The warnings from each load of the TLS files.
@@ -62,6 +65,7 @@ impl Settings {
         let mut limits = limits(given)?;
         let memory = Budget::apply(given, &mut limits)?;
         let (warn, tls_warnings) = channel();
+        let admin = AdminSettings::load(given, warn.clone())?;
         let settings = Settings {
             listen: given.addresses("listen")?,
             http_listen: http_listen(given)?,
@@ -71,8 +75,9 @@ impl Settings {
             memory,
             logs_json: given.number("log-format")? == 1,
             log_level: Level::ALL[given.number("log-level")? as usize],
-            access: load_access(given)?,
-            tls: tls_files(given, warn)?,
+            access: load_access(given, &admin)?,
+            admin,
+            tls: tls_files(given, "", warn)?,
             tls_warnings,
             ready_file: ready_file(given)?,
         };
@@ -109,11 +114,14 @@ impl Settings {
         } else if self.listen.iter().all(Address::is_unix) {
             found.push("--tls-cert has no effect, because --listen has no TCP address".into());
         }
-        let secret = String::from_utf8_lossy(&given.secret);
-        if trimmed(&secret) != secret || is_wrapped(&secret) {
-            let problem = "has white space, quotes or a comment around it, which count as part of the secret";
-            found.push(format!("{SECRET_VARIABLE} {problem}"));
+        for (variable, secret) in [(SECRET_VARIABLE, &given.secret), (ADMIN_SECRET_VARIABLE, &given.admin_secret)] {
+            let secret = String::from_utf8_lossy(secret);
+            if trimmed(&secret) != secret || is_wrapped(&secret) {
+                let problem = "has white space, quotes or a comment around it, which count as part of the secret";
+                found.push(format!("{variable} {problem}"));
+            }
         }
+        found.extend(self.admin.warnings(given));
         found.extend(self.memory.warnings(crate::driver::memory::allowed()));
         [found, given.warnings.clone()].concat()
     }
@@ -129,9 +137,14 @@ pub fn http_listen(given: &Given) -> Result<Vec<Address>, String> {
     given.addresses("http-listen")
 }
 
-fn load_access(given: &Given) -> Result<Access, String> {
-    let (secret_file, secrets) = (given.path("secret-file")?, load_secrets(given)?);
-    let mut found = Access { secret_file, secrets, access_file: given.path("access-file")?, rules: Vec::new() };
+fn load_access(given: &Given, admin: &AdminSettings) -> Result<Access, String> {
+    let mut found = Access {
+        secret_file: given.path("secret-file")?,
+        secrets: load_secrets(given, "secret-file", SECRET_VARIABLE, &given.secret)?,
+        access_file: given.path("access-file")?,
+        rules: Vec::new(),
+        admin_secrets: admin.secrets.clone(),
+    };
     let Some(path) = found.access_file.clone() else { return Ok(found) };
     let called = given.called("access-file");
     if found.secrets.is_empty() {
@@ -146,35 +159,36 @@ fn load_access(given: &Given) -> Result<Access, String> {
     }
 }
 
-fn load_secrets(given: &Given) -> Result<Vec<Secret>, String> {
-    let (called, never_trimmed) = (given.called("secret-file"), "and secrets are never trimmed");
-    match (given.path("secret-file")?, given.secret.last()) {
+/// Return the secrets in the file that `setting` names, or the `value` of `variable`.
+fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> Result<Vec<Secret>, String> {
+    let (called, never_trimmed) = (given.called(setting), "and secrets are never trimmed");
+    match (given.path(setting)?, value.last()) {
         (None, None) => Ok(Vec::new()),
-        (Some(_), Some(_)) => Err(format!("{called} and {SECRET_VARIABLE} are both set; use only one of them")),
+        (Some(_), Some(_)) => Err(format!("{called} and {variable} are both set; use only one of them")),
         (Some(path), None) => secrets::read(&path)
             .map_err(|why| format!("{called} must be a file with lines of `name secret` (got {path:?}: {why})")),
         (None, Some(b'\r')) => Err(format!(
-            "{SECRET_VARIABLE} ends with a carriage return, {never_trimmed}; save the env file with LF line endings \
+            "{variable} ends with a carriage return, {never_trimmed}; save the env file with LF line endings \
              instead of CRLF"
         )),
         (None, Some(b'\n')) => {
-            Err(format!("{SECRET_VARIABLE} ends with a line break, {never_trimmed}; remove it, or use --secret-file"))
+            Err(format!("{variable} ends with a line break, {never_trimmed}; remove it, or use --{setting}"))
         }
-        (None, Some(_)) => {
-            Ok(vec![Secret::new("default", &given.secret).map_err(|why| format!("{SECRET_VARIABLE}: {why}"))?])
-        }
+        (None, Some(_)) => Ok(vec![Secret::new("default", value).map_err(|why| format!("{variable}: {why}"))?]),
     }
 }
 
-fn tls_files(given: &Given, warnings: Sender<String>) -> Result<Option<TlsFiles>, String> {
-    let missing = match (given.path("tls-cert")?, given.path("tls-key")?, given.path("tls-client-ca")?) {
+fn tls_files(given: &Given, prefix: &'static str, warnings: Sender<String>) -> Result<Option<TlsFiles>, String> {
+    let path = |part: &str| given.path(&format!("{prefix}tls-{part}"));
+    let (cert_flag, key_flag) = (format!("--{prefix}tls-cert"), format!("--{prefix}tls-key"));
+    let missing = match (path("cert")?, path("key")?, path("client-ca")?) {
         (None, None, None) => return Ok(None),
-        (Some(cert), Some(key), client_ca) => return Ok(Some(TlsFiles { cert, key, client_ca, warnings })),
-        (None, None, _) => "--tls-cert, --tls-key",
-        (None, _, _) => "--tls-cert",
-        (_, None, _) => "--tls-key",
+        (Some(cert), Some(key), client_ca) => return Ok(Some(TlsFiles { prefix, cert, key, client_ca, warnings })),
+        (None, None, _) => format!("{cert_flag}, {key_flag}"),
+        (None, _, _) => cert_flag.clone(),
+        (_, None, _) => key_flag.clone(),
     };
-    Err(format!("TLS needs --tls-cert and --tls-key together; missing: {missing}"))
+    Err(format!("TLS needs {cert_flag} and {key_flag} together; missing: {missing}"))
 }
 
 fn data_dir(given: &Given) -> Result<Option<PathBuf>, String> {

@@ -9,6 +9,7 @@ use super::table::{Kind, Setting, REFUSED, SETTINGS};
 use super::values::Address;
 
 pub const SECRET_VARIABLE: &str = "TICKETING_SECRET";
+pub const ADMIN_SECRET_VARIABLE: &str = "TICKETING_ADMIN_SECRET";
 
 #[derive(Default)]
 pub struct Given {
@@ -16,6 +17,8 @@ pub struct Given {
     variables: BTreeMap<&'static str, String>,
     /// The value of `TICKETING_SECRET`, which is never trimmed.
     pub secret: Vec<u8>,
+    /// The value of `TICKETING_ADMIN_SECRET`, which is never trimmed.
+    pub admin_secret: Vec<u8>,
     pub warnings: Vec<String>,
 }
 
@@ -60,7 +63,9 @@ impl Given {
     pub fn add_flag(&mut self, setting: &Setting, text: &str) -> Result<(), String> {
         let text = match (self.flags.get(setting.name), setting.kind) {
             (None, _) => trimmed(text).into(),
-            (Some(earlier), Kind::ClientAddresses | Kind::HttpAddresses) => format!("{earlier},{}", trimmed(text)),
+            (Some(earlier), Kind::ClientAddresses | Kind::HttpAddresses | Kind::AdminAddresses) => {
+                format!("{earlier},{}", trimmed(text))
+            }
             (Some(_), _) => return Err(format!("--{} can only have one value", setting.name)),
         };
         self.flags.insert(setting.name, text);
@@ -79,10 +84,11 @@ impl Given {
             }
         }
         self.secret = found.remove(SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
+        self.admin_secret = found.remove(ADMIN_SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
         for (name, value) in found.iter().filter(|(_, value)| !trimmed(&value.to_string_lossy()).is_empty()) {
             check_supported(name, variable)?;
             let Some(setting) = SETTINGS.iter().find(|setting| variable(setting.name) == *name) else {
-                let known = all_names().map(variable).chain([SECRET_VARIABLE.into()]);
+                let known = all_names().map(variable).chain([SECRET_VARIABLE.into(), ADMIN_SECRET_VARIABLE.into()]);
                 self.warnings.extend(suggestion(name, known, 0.85).map(|it| format!("{name} is not a setting{it}")));
                 continue;
             };

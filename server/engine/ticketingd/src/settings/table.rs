@@ -13,6 +13,7 @@ pub struct Setting {
 pub enum Kind {
     ClientAddresses,
     HttpAddresses,
+    AdminAddresses,
     File,
     Directory,
     Count(u64, u64),
@@ -47,6 +48,16 @@ pub const SETTINGS: &[Setting] = &[
         "directory in which this server keeps tickets, queues and tokens across restarts; it is created if necessary, and no other server may use it"),
     setting("failover-grace", "5s", Kind::Duration(0, 3_600_000),
         "how long clients have to reconnect after a restart, without losing their tickets or places; needs --data-dir"),
+    setting("admin-listen", "off", Kind::AdminAddresses,
+        "addresses for `ticketing-admin`; if other machines can reach one, it needs TLS, and a secret or client certificates"),
+    setting("admin-secret-file", "", Kind::File,
+        "secrets for `ticketing-admin`, in the format of --secret-file, each 16 to 1,024 printable ASCII characters without spaces; you can also put one into TICKETING_ADMIN_SECRET"),
+    setting("admin-tls-cert", "", Kind::File,
+        "certificate chain (PEM); turns on TLS for all TCP addresses of --admin-listen"),
+    setting("admin-tls-key", "", Kind::File,
+        "private key of --admin-tls-cert (PEM)"),
+    setting("admin-tls-client-ca", "", Kind::File,
+        "certificate authorities (PEM); administrators must present a certificate signed by one of them"),
     setting("max-memory", "", Kind::Size,
         "memory that the server may use, such as its container's limit; it lowers the limits that you don't set until they fit"),
     setting("max-connections", "10000", Kind::Count(1, 10_000_000),
@@ -77,12 +88,11 @@ pub const SETTINGS: &[Setting] = &[
         "file that the server creates as soon as clients can connect, with its addresses as lines `name=value`; removed when the server stops"),
 ];
 
-/// What only `ticketing-server` has, and the settings for it. Two of the names are only variables.
+/// What only `ticketing-server` has, and the settings for it. One of the names is only a variable.
 #[rustfmt::skip]
 pub const REFUSED: &[(&str, &[&str])] = &[
     ("protocol version 3", &["listen-v3"]),
     ("/status and the console", &["http-host", "http-token-file"]),
     ("clusters", &["cluster", "slot", "peer-listen", "advertise", "cluster-secret-file", "cluster-secret", "peer-tls-cert", "peer-tls-key", "peer-tls-ca"]),
-    ("administration", &["admin-listen", "admin-secret-file", "admin-secret", "admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"]),
     ("a choice of event loop and lock table", &["loop", "engine"]),
 ];

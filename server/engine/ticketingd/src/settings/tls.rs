@@ -6,7 +6,7 @@ pub mod clients;
 pub mod pem;
 mod rules;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 use std::sync::Arc;
 
@@ -21,6 +21,8 @@ use self::clients::Clients;
 
 #[derive(Clone)]
 pub struct TlsFiles {
+    /// The start of the settings' names: empty for the clients' port, and `admin-` for the admin port.
+    pub prefix: &'static str,
     pub cert: PathBuf,
     pub key: PathBuf,
     pub client_ca: Option<PathBuf>,
@@ -62,37 +64,40 @@ impl TlsFiles {
     }
 
     pub fn read(&self) -> Result<Pems, String> {
+        let read = |part: &str, path: &PathBuf| {
+            std::fs::read(path).map_err(|error| format!("--{}tls-{part}: {path:?} can't be read: {error}", self.prefix))
+        };
         Ok(Pems {
-            cert: read("--tls-cert", &self.cert)?,
-            key: read("--tls-key", &self.key)?,
-            client_ca: self.client_ca.as_ref().map(|path| read("--tls-client-ca", path)).transpose()?,
+            cert: read("cert", &self.cert)?,
+            key: read("key", &self.key)?,
+            client_ca: self.client_ca.as_ref().map(|path| read("client-ca", path)).transpose()?,
         })
     }
 
     pub fn load(&self, pems: &Pems) -> Result<Tls, String> {
-        let (cert_path, key_path) = (&self.cert, &self.key);
-        let chain = pem::certificates(&pems.cert).map_err(|why| format!("--tls-cert: {cert_path:?} {why}"))?;
+        let (prefix, cert_path, key_path, is_admin) = (self.prefix, &self.cert, &self.key, !self.prefix.is_empty());
+        let chain = pem::certificates(&pems.cert).map_err(|why| format!("--{prefix}tls-cert: {cert_path:?} {why}"))?;
         let kind = Key::of(&chain[0]);
         if !kind.can_sign() {
-            return Err(format!("--tls-cert: {cert_path:?} {}", kind.problem()));
+            return Err(format!("--{prefix}tls-cert: {cert_path:?} {}", kind.problem()));
         }
         // rustls deprecates ring for its lack of post-quantum key exchange, but it is small and builds anywhere.
         #[allow(deprecated)]
         let provider = rustls::crypto::ring::default_provider();
-        let key = pem::key(&pems.key).map_err(|why| format!("--tls-key: {key_path:?} {why}"))?;
+        let key = pem::key(&pems.key).map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why}"))?;
         let key = algorithms::load_key(&provider, key, &chain[0])
-            .map_err(|why| format!("--tls-key: {key_path:?} {why} {cert_path:?}"))?;
-        let mut expiries = Vec::from_iter(earliest_expiry("server", &chain));
+            .map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why} {cert_path:?}"))?;
+        let mut expiries = Vec::from_iter(earliest_expiry(if is_admin { "admin" } else { "server" }, &chain));
         let mut verifier = WebPkiClientVerifier::no_client_auth();
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {
-            let trusted = pem::certificates(pem).map_err(|why| format!("--tls-client-ca: {path:?} {why}"))?;
+            let trusted = pem::certificates(pem).map_err(|why| format!("--{prefix}tls-client-ca: {path:?} {why}"))?;
             if pem::has_revocation_list(pem) {
                 _ = self.warnings.send(format!(
-                    "--tls-client-ca: {path:?} contains a revocation list, which the server ignores, so revoked \
+                    "--{prefix}tls-client-ca: {path:?} contains a revocation list, which the server ignores, so revoked \
                      certificates still work; to lock one out, remove its authority from the file"
                 ));
             }
-            expiries.extend(earliest_expiry("client_ca", &trusted));
+            expiries.extend(earliest_expiry(if is_admin { "admin_client_ca" } else { "client_ca" }, &trusted));
             verifier = Arc::new(Clients::new(trusted, provider.signature_verification_algorithms));
         }
         // `with_single_cert` would refuse certificates that only the clients have to understand.
@@ -107,16 +112,16 @@ impl TlsFiles {
             // A resumed session would skip the check of the client's certificate against the current CAs.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
+            if is_admin {
+                // A gRPC client would leave without a word unless it gets `h2`, and the log couldn't say why.
+                config.alpn_protocols = vec![b"http/1.1".into(), b"h2".into()];
+            }
             Ok(Arc::new(config))
         };
         let mut usual = provider.clone();
         usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
         Ok(Tls { configs: Arc::new(Configs { usual: config(usual)?, with_p384: config(provider)? }), expiries })
     }
-}
-
-fn read(flag: &str, path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("{flag}: {path:?} can't be read: {error}"))
 }
 
 fn earliest_expiry(usage: &'static str, certificates: &[Certificate]) -> Option<(&'static str, u64)> {

@@ -22,6 +22,7 @@ impl Kind {
         match self {
             Kind::ClientAddresses => "addresses as host:port, [v6]:port or unix:/path".into(),
             Kind::HttpAddresses => "off, or addresses as host:port or [v6]:port".into(),
+            Kind::AdminAddresses => "off, or addresses as host:port, [v6]:port or unix:/path".into(),
             Kind::File => "the path of a file".into(),
             Kind::Directory => "the path of a directory".into(),
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
@@ -52,7 +53,7 @@ impl Kind {
 
     pub fn addresses(self, text: &str) -> Option<Vec<Address>> {
         let mut found = Vec::new();
-        if self == Kind::HttpAddresses && text == "off" {
+        if self != Kind::ClientAddresses && text == "off" {
             return Some(found);
         }
         for part in text.split(',') {

@@ -1,0 +1,248 @@
+//! Carries out the calls, with the checks, texts and log lines of the reference's `admin/service`.
+
+use std::fmt::Write;
+use std::sync::mpsc::TryRecvError;
+
+use prost::Message;
+use ticketing_node::dispatcher::Mode;
+use ticketing_node::log::{Fields, Level, Value};
+use ticketing_node::SECOND;
+use ticketing_table::constants_gen::KEY_BYTES_MAX;
+use ticketing_table::table::Table;
+
+use super::messages_gen::{self as pb, Method};
+use super::request::Request;
+use super::response::Response;
+use super::walk::{scan, Walk};
+use super::{Code, Refusal};
+use crate::driver::core::Core;
+use crate::driver::snapshot_waiters;
+use crate::settings::as_written::for_shell;
+
+const REASON_CHARS_MAX: usize = 200;
+const COMMIT_TIMEOUT_NS: u64 = 5 * SECOND;
+const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
+
+/// The server that a call acts on, just after its core has ended a turn.
+pub struct Host<'a, C> {
+    pub core: &'a mut C,
+    pub now: u64,
+    pub uptime_ns: u64,
+    pub loop_lag_ns: u64,
+    /// `Drain` sets this, and the driver must then shut down as it does after SIGTERM.
+    pub is_stop_asked: &'a mut bool,
+}
+
+pub enum Progress {
+    /// The next step is due after the next turn, which must begin by this time.
+    Pending(u64),
+    Done(Response),
+}
+
+pub struct Call {
+    request: Request,
+    state: State,
+}
+
+enum State {
+    New,
+    Status { cursor: u32, longest_queue: usize },
+    Tickets(Walk<pb::Ticket>),
+    Waiters(Walk<pb::Waiter>),
+    Releasing { key: Vec<u8>, before: pb::Ticket, until_ns: u64 },
+    Snapshot { before: pb::AppliedState, file: snapshot_waiters::Waiter, until_ns: u64 },
+}
+
+impl Call {
+    pub fn new(request: Request) -> Self {
+        Call { request, state: State::New }
+    }
+
+    /// Do a bounded amount of work. A call that is done must not be stepped again.
+    pub fn step(&mut self, host: &mut Host<impl Core>) -> Progress {
+        let progress = match self.state {
+            State::New => self.begin(host),
+            _ => self.go_on(host),
+        };
+        progress.unwrap_or_else(|refusal| Progress::Done(Response::refusal(&refusal, self.request.is_stream)))
+    }
+
+    fn decode<T: Message + Default>(&self) -> Result<T, Refusal> {
+        T::decode(self.request.message()?).map_err(|error| Code::InvalidArgument.because(error.to_string()))
+    }
+
+    fn log(&self, host: &mut Host<impl Core>, call: &str, more: Fields, reason: &str) {
+        let mut fields = vec![("call", Value::text(call)), ("caller", Value::text(&self.request.caller))];
+        fields.extend(more.into_iter().chain((!reason.is_empty()).then(|| ("reason", Value::text(reason)))));
+        host.core.dispatcher().log.always(Level::Info, "admin_call", "", fields);
+    }
+
+    fn begin(&mut self, host: &mut Host<impl Core>) -> Result<Progress, Refusal> {
+        let table = host.core.view().table();
+        self.state = match self.request.method {
+            Method::Status => {
+                let pb::StatusRequest {} = self.decode()?;
+                State::Status { cursor: 0, longest_queue: 0 }
+            }
+            Method::ListTickets => {
+                let pb::ListTicketsRequest { key, after, limit } = self.decode()?;
+                State::Tickets(Walk::new(checked_key(key)?, after, table.last_token, limit))
+            }
+            Method::ListWaiters => {
+                let pb::ListWaitersRequest { key, after, limit } = self.decode()?;
+                State::Waiters(Walk::new(checked_key(key)?, after, table.next_join.saturating_sub(1), limit))
+            }
+            Method::ForceRelease => self.force_release(host)?,
+            Method::TransferLead => {
+                checked_reason(&self.decode::<pb::TransferLeadRequest>()?.reason)?;
+                return Err(Code::FailedPrecondition.because("this server doesn't belong to a cluster"));
+            }
+            Method::TakeSnapshot => self.take_snapshot(host)?,
+            Method::Drain => {
+                let pb::DrainRequest { reason } = self.decode()?;
+                self.log(host, "drain", Vec::new(), checked_reason(&reason)?);
+                *host.is_stop_asked = true;
+                return Ok(done(pb::DrainResponse { state: Some(host.state()) }));
+            }
+        };
+        Ok(Progress::Pending(host.now))
+    }
+
+    fn force_release(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
+        let pb::ForceReleaseRequest { key, token, reason } = self.decode()?;
+        let (key, reason) = (checked_key(key)?, checked_reason(&reason)?);
+        if key.is_empty() {
+            return Err(Code::InvalidArgument.because("the key is empty; give one of the ticket's keys"));
+        }
+        let table = host.core.view().table();
+        let before = host.ticket(holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token))?);
+        self.log(
+            host,
+            "force_release",
+            vec![("key", Value::Text(key.clone())), ("token", Value::plain(token))],
+            reason,
+        );
+        if !host.core.dispatcher().mode.force_release(&key, token) {
+            return Err(Code::Aborted.because(format!("the node can't do this now; {}", look(&key))));
+        }
+        Ok(State::Releasing { key, before, until_ns: host.now + COMMIT_TIMEOUT_NS })
+    }
+
+    fn take_snapshot(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
+        let pb::TakeSnapshotRequest {} = self.decode()?;
+        // Report the state from before the snapshot, because later changes may be missing from it.
+        let before = host.state();
+        let Some(file) = host.core.node_mut().map(|node| node.snapshot_now()) else {
+            let text = "there are no backups in memory mode; start the server with --data-dir";
+            return Err(Code::FailedPrecondition.because(text));
+        };
+        self.log(host, "take_snapshot", Vec::new(), "");
+        Ok(State::Snapshot { before, file, until_ns: host.now + SNAPSHOT_TIMEOUT_NS })
+    }
+
+    fn go_on(&mut self, host: &Host<impl Core>) -> Result<Progress, Refusal> {
+        let table = host.core.view().table();
+        let answer = match &mut self.state {
+            State::New => None,
+            State::Status { cursor, longest_queue } => {
+                let next = scan(&table.queues, *cursor, |_, queue| *longest_queue = queue.len().max(*longest_queue));
+                *cursor = next.unwrap_or(0);
+                next.is_none().then(|| done(host.status(*longest_queue)))
+            }
+            State::Tickets(walk) => walk.tickets(table, |number| host.ticket(number)).map(|(tickets, next_after)| {
+                done(pb::ListTicketsResponse { state: Some(host.state()), tickets, next_after })
+            }),
+            State::Waiters(walk) => walk.waiters(table, |number| host.waiter(number)).map(|(waiters, next_after)| {
+                done(pb::ListWaitersResponse { state: Some(host.state()), waiters, next_after })
+            }),
+            State::Releasing { key, before, .. } if holder(table, key, before.token).is_none() => {
+                Some(done(pb::ForceReleaseResponse { state: Some(host.state()), released: Some(before.clone()) }))
+            }
+            State::Releasing { until_ns, .. } if host.now < *until_ns => Some(Progress::Pending(*until_ns)),
+            State::Releasing { key, .. } => {
+                let (seconds, look) = (COMMIT_TIMEOUT_NS / SECOND, look(key));
+                let text =
+                    format!("the release was not committed within {seconds} s, but may still take effect; {look}");
+                return Err(Code::Aborted.because(text));
+            }
+            State::Snapshot { before, file, until_ns } => match file.try_recv() {
+                Ok(Ok(file)) => Some(Progress::Done(Response::backup(before.clone(), file))),
+                Ok(Err(why)) => return Err(Code::Aborted.because(format!("{why}; see the server's log"))),
+                Err(TryRecvError::Empty) if host.now < *until_ns => Some(Progress::Pending(*until_ns)),
+                Err(_) => return Err(Code::Aborted.because("the snapshot took too long; see the server's log")),
+            },
+        };
+        Ok(answer.unwrap_or(Progress::Pending(host.now)))
+    }
+}
+
+fn done(message: impl Message) -> Progress {
+    Progress::Done(Response::message(&message))
+}
+
+fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Refusal> {
+    if key.len() > KEY_BYTES_MAX {
+        let text = format!("a key can have at most {KEY_BYTES_MAX} bytes (got {})", key.len());
+        return Err(Code::InvalidArgument.because(text));
+    }
+    Ok(key)
+}
+
+fn checked_reason(reason: &str) -> Result<&str, Refusal> {
+    match reason.chars().count() {
+        ..=REASON_CHARS_MAX => Ok(reason.trim()),
+        count => Err(Code::InvalidArgument
+            .because(format!("a reason can have at most {REASON_CHARS_MAX} characters (got {count})"))),
+    }
+}
+
+/// Return the number of the ticket that has this key and token.
+fn holder(table: &Table, key: &[u8], token: u64) -> Option<u32> {
+    let (_, mut holders) = table.holders_of(table.keys.find(key), token.checked_sub(1)?);
+    holders.next().filter(|&number| table.tickets[number].token == token)
+}
+
+fn no_such_ticket(table: &Table, key: &[u8], token: u64) -> Refusal {
+    let ((count, mut holders), name, look) = (table.holders_of(table.keys.find(key), 0), readable(key), look(key));
+    let held = match holders.next() {
+        None => return Code::NotFound.because(format!("nobody holds the key {name}; {look}")),
+        Some(only) if count == 1 => format!("is held with token {}, not {token}", table.tickets[only].token),
+        Some(_) if token > 0 => format!("has {count} holders, but none with token {token}"),
+        Some(_) => {
+            let text = format!("the key {name} has {count} holders, so give the token of the one to release; {look}");
+            return Code::InvalidArgument.because(text);
+        }
+    };
+    Code::NotFound.because(format!("the key {name} {held}, so nothing was released; {look}"))
+}
+
+fn look(key: &[u8]) -> String {
+    format!("see: ticketing-admin tickets --key {}", for_shell(readable(key).as_ref()))
+}
+
+/// Return a key as text for people, which `ticketing-admin` turns back into the same bytes.
+fn readable(key: &[u8]) -> String {
+    let (mut text, mut at) = (String::new(), 0);
+    let hex = |text: &mut String, bytes: &[u8]| bytes.iter().for_each(|byte| _ = write!(text, "\\x{byte:02x}"));
+    for chunk in key.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            let end = at + letter.len_utf8();
+            let is_escaped = match (letter, &key[end..]) {
+                (' ', rest) => at == 0 || rest.is_empty(),
+                ('\\', [b'x', high, low, ..]) => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),
+                ('\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}', _) => true,
+                ('\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}', _) => true,
+                _ => letter.is_control(),
+            };
+            if is_escaped {
+                hex(&mut text, &key[at..end]);
+            } else {
+                text.push(letter);
+            }
+            at = end;
+        }
+        hex(&mut text, chunk.invalid());
+        at += chunk.invalid().len();
+    }
+    text
+}

@@ -1,0 +1,183 @@
+//! Builds a page of tickets or waiters in steps, between which the table serves its clients.
+
+use std::collections::BinaryHeap;
+
+use ticketing_table::slab::Slab;
+use ticketing_table::table::Table;
+
+const LIMIT_DEFAULT: u32 = 100;
+const LIMIT_MAX: u32 = 5_000;
+const PAGE_BYTES_MAX: usize = 1 << 20;
+const LOOKS_PER_STEP: u32 = 4_096;
+const ITEMS_PER_STEP: usize = 256;
+
+/// Visit the next few items of a slab. Return the number to go on from, or None at the end.
+pub fn scan<T>(slab: &Slab<T>, begin: u32, mut visit: impl FnMut(u32, &T)) -> Option<u32> {
+    for (number, item) in slab.iter_from(begin) {
+        if number - begin >= LOOKS_PER_STEP {
+            return Some(number);
+        }
+        visit(number, item);
+    }
+    None
+}
+
+/// An item's token or join number, and its number in the slab. Another item may get that number later.
+type Found = (u64, u32);
+
+pub struct Walk<T> {
+    /// If this is empty, all keys are listed.
+    key: Vec<u8>,
+    after: u64,
+    /// Items that are newer than the walk are left out. The scan could find one of them but miss an older
+    /// one, which the next page would then skip too.
+    newest: u64,
+    limit: usize,
+    /// Where the scan goes on, until it is finished.
+    cursor: Option<u32>,
+    /// The oldest items so far, and one more, which shows that another page follows.
+    oldest: BinaryHeap<Found>,
+    /// After the scan, the items that have yet to be described, with the oldest last.
+    rest: Vec<Found>,
+    items: Vec<T>,
+    bytes: usize,
+}
+
+/// The items, and the `after` of the next page if there may be one.
+pub type Page<T> = (Vec<T>, Option<u64>);
+
+impl<T: prost::Message> Walk<T> {
+    pub fn new(key: Vec<u8>, after: u64, newest: u64, limit: u32) -> Self {
+        let limit = if limit == 0 { LIMIT_DEFAULT } else { limit.min(LIMIT_MAX) } as usize;
+        let (oldest, rest, items) = Default::default();
+        Walk { key, after, newest, limit, cursor: Some(0), oldest, rest, items, bytes: 0 }
+    }
+
+    /// Do one step of listing tickets. `describe` gets a ticket's number.
+    pub fn tickets(&mut self, table: &Table, describe: impl Fn(u32) -> T) -> Option<Page<T>> {
+        let Some(cursor) = self.cursor else {
+            return self
+                .describe(|(token, at)| table.tickets.get(at).filter(|it| it.token == token).map(|_| describe(at)));
+        };
+        let next = if self.key.is_empty() {
+            scan(&table.tickets, cursor, |number, ticket| self.offer((ticket.token, number)))
+        } else {
+            let (_, holders) = table.holders_of(table.keys.find(&self.key), self.after);
+            holders.take(self.limit + 1).for_each(|number| self.offer((table.tickets[number].token, number)));
+            None
+        };
+        self.go_on_at(next);
+        None
+    }
+
+    /// Do one step of listing waiters. `describe` gets a waiter's number.
+    pub fn waiters(&mut self, table: &Table, describe: impl Fn(u32) -> T) -> Option<Page<T>> {
+        let Some(cursor) = self.cursor else {
+            return self
+                .describe(|(joined, at)| table.waiters.get(at).filter(|it| it.joined == joined).map(|_| describe(at)));
+        };
+        let slot = table.keys.find(&self.key);
+        let queue = table.keys.get(slot).and_then(|slot| table.queues.get(slot.queue));
+        // A queue doesn't list its detached waiters, so only a scan finds them.
+        let next = if self.key.is_empty() || queue.is_some_and(|queue| queue.detached > 0) {
+            scan(&table.waiters, cursor, |number, waiter| {
+                if self.key.is_empty() || waiter.keys.slots().contains(&slot) {
+                    self.offer((waiter.joined, number));
+                }
+            })
+        } else {
+            let after = self.after;
+            self.oldest.clear();
+            for number in queue.into_iter().flat_map(|queue| queue.attached_after(after)).take(self.limit + 1) {
+                self.offer((table.waiters[number].joined, number));
+            }
+            None
+        };
+        self.go_on_at(next);
+        None
+    }
+
+    fn offer(&mut self, found: Found) {
+        if found.0 <= self.after || found.0 > self.newest {
+            return;
+        }
+        if self.oldest.len() <= self.limit {
+            self.oldest.push(found);
+        } else if let Some(mut youngest) = self.oldest.peek_mut().filter(|youngest| found < **youngest) {
+            *youngest = found;
+        }
+    }
+
+    fn go_on_at(&mut self, cursor: Option<u32>) {
+        self.cursor = cursor;
+        if cursor.is_none() {
+            self.rest = std::mem::take(&mut self.oldest).into_sorted_vec();
+            self.rest.reverse();
+        }
+    }
+
+    /// Describe a few items. `describe` returns None for an item that has left since the scan.
+    fn describe(&mut self, describe: impl Fn(Found) -> Option<T>) -> Option<Page<T>> {
+        for _ in 0..ITEMS_PER_STEP {
+            let Some(found) = self.rest.last().copied().filter(|_| self.limit > 0 && self.bytes <= PAGE_BYTES_MAX)
+            else {
+                return Some((std::mem::take(&mut self.items), (!self.rest.is_empty()).then_some(self.after)));
+            };
+            self.rest.pop();
+            (self.after, self.limit) = (found.0, self.limit - 1);
+            self.items.extend(describe(found).inspect(|item| self.bytes += item.encoded_len()));
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ticketing_table::counts::End;
+    use ticketing_table::keys::Names;
+    use ticketing_table::table::Limits;
+
+    use super::*;
+
+    fn hold(table: &mut Table, key: u64) -> u64 {
+        let slot = table.keys.find_or_add(&key.to_be_bytes());
+        table.hold(Names::One(slot), 1, key, 1000, 0)
+    }
+
+    #[test]
+    fn pages_list_each_lasting_ticket_once_while_others_come_and_go() {
+        const KEYS: u64 = 3 * LOOKS_PER_STEP as u64;
+        let mut table = Table::new(0, Limits([0; 9]));
+        let mut lasting: Vec<u64> = (0..KEYS).map(|key| hold(&mut table, key)).collect();
+        lasting.retain(|token| token % 2 == 0);
+        let (mut listed, mut next, mut steps) = (Vec::new(), Some(0), 0);
+        while let Some(after) = next {
+            let (mut walk, begun) = (Walk::new(Vec::new(), after, table.last_token, u32::MAX), steps);
+            let page = loop {
+                steps += 1;
+                let key = 2 * (steps * 997 % (KEYS / 2));
+                table.end(table.ticket_of(&key.to_be_bytes()), End::Released, 0);
+                hold(&mut table, key);
+                if let Some(page) = walk.tickets(&table, |number| table.tickets[number].token) {
+                    break page;
+                }
+            };
+            assert!(page.0.len() <= LIMIT_MAX as usize);
+            assert!(steps - begun >= 3 + (page.0.len() / ITEMS_PER_STEP) as u64);
+            listed.extend(page.0);
+            next = page.1;
+        }
+        assert!(listed.is_sorted_by(|a, b| a < b));
+        listed.retain(|token| token % 2 == 0 && *token <= KEYS);
+        assert_eq!(listed, lasting);
+    }
+
+    #[test]
+    fn a_page_of_large_items_ends_early() {
+        let mut table = Table::new(0, Limits([0; 9]));
+        (0..10).for_each(|key| _ = hold(&mut table, key));
+        let mut walk = Walk::new(Vec::new(), 0, table.last_token, 0);
+        let (items, next) = (0..9).find_map(|_| walk.tickets(&table, |_| vec![0_u8; PAGE_BYTES_MAX / 4])).unwrap();
+        assert_eq!((items.len(), next), (4, Some(4)));
+    }
+}

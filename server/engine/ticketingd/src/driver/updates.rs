@@ -1,0 +1,54 @@
+//! Puts reloaded secrets and certificates to use.
+
+use ticketing_node::dispatcher::Secret;
+use ticketing_node::log::{Level, Value};
+
+use super::core::Core;
+use super::watch::{self, Update};
+use super::{system, Server};
+
+impl<C: Core> Server<C> {
+    pub(super) fn use_update(&mut self, update: Update, now: u64) {
+        let what = |name| vec![("what", Value::text(name))];
+        match update {
+            Update::Access(found) => {
+                for problem in found.without_rule() {
+                    self.log().always(Level::Error, "settings", &problem, Vec::new());
+                }
+                for warning in found.warnings() {
+                    self.log().always(Level::Warning, "settings", &warning, Vec::new());
+                }
+                self.use_secrets(found.secrets, Level::Info, "reloaded", now);
+            }
+            Update::Narrowed(secrets) => self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now),
+            Update::AdminSecrets(secrets) => {
+                self.admin.iter_mut().for_each(|admin| admin.guard.replace(&secrets));
+                let names = vec![("names", Value::list(secrets.iter().map(|secret| &secret.name)))];
+                self.log().always(Level::Info, "reloaded", "", [what("admin"), names].concat());
+            }
+            Update::Tls(file, tls) => {
+                match &mut self.admin {
+                    Some(admin) if file == watch::ADMIN_TLS => admin.tls = Some(tls.configs),
+                    _ => self.tls = Some(tls.configs),
+                }
+                let expiries = &mut self.web.process.expiries;
+                expiries.retain(|(old, _)| tls.expiries.iter().all(|(new, _)| new != old));
+                expiries.extend(tls.expiries);
+                self.log().always(Level::Info, "reloaded", "", what(watch::subject(file)));
+            }
+            Update::Failing(file, why) => {
+                self.web.process.failing.insert(file, why.is_some());
+                if let Some(why) = why {
+                    self.log().always(Level::Error, "reload_failed", &why, what(watch::subject(file)));
+                }
+            }
+            Update::Done => system::notify("READY=1"),
+        }
+    }
+
+    fn use_secrets(&mut self, secrets: Vec<Secret>, level: Level, event: &str, now: u64) {
+        let names = Value::list(secrets.iter().map(|secret| &secret.name));
+        self.core.dispatcher().replace_secrets(secrets, now);
+        self.log().always(level, event, "", vec![("what", Value::text("secrets")), ("names", names)]);
+    }
+}
