@@ -154,6 +154,9 @@ pub struct NodeDriver {
 impl NodeDriver {
     /// Open the data directory. `waker` is woken whenever another thread has a result.
     pub fn open(settings: &Settings, path: &Path, log: Log, waker: Arc<Waker>) -> Result<Self, Failure> {
+        // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
+        #[cfg(unix)]
+        signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
         let disk::Locked { directory, is_gone } = disk::lock(path, false).map_err(|error| failure(path, error))?;
         let watch = NodeWatch::new(directory.label().into());
         let OpenedNode { store, mut node, is_new } =
