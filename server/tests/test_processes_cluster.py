@@ -79,6 +79,10 @@ class TestDurable:
             assert client.welcome[0] == c.ROLE_STANDALONE
             assert client.welcome[3:35] == bytes(32)
             client.hold(b"key")
+
+    def test_its_status_page_names_the_mode(self, tmp_path: Path) -> None:
+        with ServerThread(data_dir=str(tmp_path)) as server:
+            wait_until_ready(server)
             with urlopen(f"{server.http_url}/status", timeout=WAIT_S) as answer:
                 status = json.load(answer)
             assert status["mode"] == "durable"
@@ -204,7 +208,8 @@ class TestDataDirRefused:
              "--data-dir", str(path), "--check"],
             capture_output=True, text=True, timeout=WAIT_S,
         )  # fmt: skip
-        assert (done.returncode, done.stdout) == (0, "ticketing-server would start\n")
+        name = "ticketingd" if done.args[0].endswith("ticketingd") else "ticketing-server"
+        assert (done.returncode, done.stdout) == (0, f"{name} would start\n")
         assert not path.exists()
 
 

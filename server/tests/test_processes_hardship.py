@@ -44,6 +44,11 @@ def after(preparation: str) -> list[str]:
     return [sys.executable, "-c", f"{preparation}\n{serve}"]
 
 
+def with_few_files() -> list[str]:
+    """Return the command of a server that may open only `FILES` files."""
+    return after(FEW_FILES)
+
+
 @pytest.mark.parametrize("size", [1, 3])
 def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticket(
     size: int, tmp_path: Path
@@ -78,7 +83,7 @@ def idle_connections(stack: ExitStack, address: tuple[str, int], count: int) -> 
 
 def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(tmp_path: Path) -> None:
     server = ServerProcess(data_dir=str(tmp_path))
-    server.program = after(FEW_FILES)
+    server.program = with_few_files()
     with server, ExitStack() as stack:
         client = stack.enter_context(ticketing.sync.connect(server.url))
         admitted = 0

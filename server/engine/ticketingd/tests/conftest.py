@@ -5,11 +5,19 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
+from ticketing_server.testing import ServerProcess
 
 ENGINE = Path(__file__).resolve().parents[2]
+# The reference's tests and their helpers run against ticketingd too.
+sys.path += [str(ENGINE.parent / "tests"), str(ENGINE.parent / "tests" / "released")]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--turns", type=int, help="how often test_taking_turns.py kills a server")
 
 
 @pytest.fixture(scope="session")
@@ -21,3 +29,9 @@ def program() -> str:
     build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
     subprocess.run(build, cwd=ENGINE, check=True)
     return str(ENGINE / "target" / "checked" / "ticketingd")
+
+
+@pytest.fixture(params=["ticketing-server", "ticketingd"])
+def command(request: pytest.FixtureRequest, program: str) -> list[str]:
+    """The command of each server, for tests that both must pass."""
+    return [program] if request.param == "ticketingd" else ServerProcess.command()

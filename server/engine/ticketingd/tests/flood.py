@@ -41,6 +41,10 @@ def cancel(acquire_id: int, key: bytes) -> bytes:
     return frame(c.OP_CANCEL, 0, struct.pack("!Q", acquire_id) + key)
 
 
+def release(request_id: int, token: int, key: bytes) -> bytes:
+    return frame(c.OP_RELEASE, request_id, token.to_bytes(8) + key)
+
+
 def long_keys(number: int, count: int) -> list[bytes]:
     return [b"%064d%064d" % (number, place) for place in range(count)]
 
@@ -53,7 +57,8 @@ def memory_bytes(server: ServerProcess, field: str = "VmRSS") -> int:
 class Flooder:
     """A connection to a server that has no secret."""
 
-    _ids = itertools.count(1)
+    _ids = itertools.count(1_000_000)
+    """Above the ids that tests give to their other clients."""
 
     def __init__(self, server: ServerProcess, tls: ssl.SSLContext | None = None) -> None:
         self.socket = socket.create_connection(server.address, WAIT_S)
@@ -70,8 +75,14 @@ class Flooder:
 
     def _replies(self) -> Iterator[tuple[int, bytes]]:
         while True:
-            op, length = struct.unpack("!BH", self._input.read(3))
-            yield op, self._input.read(length)
+            op, length = struct.unpack("!BH", self._read(3))
+            yield op, self._read(length)
+
+    def _read(self, count: int) -> bytes:
+        data = self._input.read(count)
+        if len(data) < count:
+            raise ConnectionError("the server has closed the connection")
+        return data
 
     def send(self, requests: Iterable[bytes]) -> bytes:
         """Send requests, wait until the server has executed them, and return the replies' ops."""
@@ -83,6 +94,11 @@ class Flooder:
                     break
                 ops.append(op)
         return bytes(ops)
+
+    def ask(self, requests: list[bytes]) -> Iterator[tuple[int, bytes]]:
+        """Send requests that never wait, and yield each reply's op and body as it arrives."""
+        self.socket.sendall(b"".join(requests))
+        return itertools.islice(self._replies(), len(requests))
 
     def close(self) -> None:
         self._input.close()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from durable import durable
 from ticketing_server.testing import ServerProcess, free_ports, running_cluster
 
 pytestmark = pytest.mark.slow
@@ -49,10 +50,12 @@ def test_the_age_counts_from_the_grant_of_the_oldest_ticket(
             assert age_s(server) == 0
 
 
-def test_the_age_survives_a_restart_without_the_downtime(tmp_path: Path) -> None:
+def test_the_age_survives_a_restart_without_the_downtime(
+    command: list[str], tmp_path: Path
+) -> None:
     listen = f"127.0.0.1:{free_ports(1)[0]}"
     with (
-        ServerProcess(listen=listen, data_dir=str(tmp_path)) as server,
+        durable(command, tmp_path, listen=listen) as server,
         ticketing.sync.connect(server.url, lease=600.0) as client,
     ):
         asked_s = time.monotonic()

@@ -93,7 +93,7 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
             assert re.search(rf"{called} is not supported.* use ticketing-server", done.stderr)
         return
     assert defaults[setting.name] == (setting.default or "-")
-    if setting.takes == "the path of a file":
+    if setting.takes == "the path of a file" or setting.name == "data-dir":
         return
     bounds = [int(n.replace(",", "")) for n in re.findall(r"\d[\d,]*", setting.takes)]
     edges = [str(bound + step) for bound in bounds for step in (-1, 0, 1)]
@@ -107,6 +107,7 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
             # The reference checks this minimum after parsing, because it depends on the mode.
             code = 2 if setting.name == "max-memory" and value < 128 << 20 else 0
         safe = {"TICKETING_SECRET": SECRET, "TICKETING_RESTART_GRACE": "0"}
+        safe |= {"TICKETING_DATA_DIR": "data"} if setting.name == "failover-grace" else {}
         done = run("--print-settings", **safe | {setting.env: f" {text}\r"})
         assert done.returncode == code, (text, done.stderr)
 
@@ -117,8 +118,7 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
         ("--listen=0.0.0.0:0 --restart-grace=0", {}, "needs a secret"),
         ("--listen=locks.invalid:0", {"TICKETING_SECRET": SECRET}, "a value for --restart-grace"),
         ("", {"TICKETING_CLUSTER_SECRET": SECRET}, "use ticketing-server"),
-        ("", {"TICKETING_ADMIN_SECRET": SECRET}, "use ticketing-server"),
-        ("", {"export TICKETING_DATA_DIR": "data"}, "use ticketing-server"),
+        ("", {"export TICKETING_CLUSTER": "a,b,c"}, "use ticketing-server"),
         ("", {"TICKETING_SECRET": SECRET + "\r"}, "carriage return"),
         ("", {"TICKETING_MAX_LEASE": '"5s"'}, "contains quotes"),
         ("", {"TICKETING_MAX_LEASE": f"5s\rTICKETING_SECRET={SECRET}"}, "more lines"),
