@@ -47,7 +47,7 @@ def files_of(machine: Machine) -> set[str]:
     return {path.name for path in (machine.folder / "lib/ticketing").iterdir()}
 
 
-@follows("backup.md", "backup.md#take-a-backup", CHOOSE, RESTORE)
+@follows("backup.md", CHOOSE, RESTORE)
 def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     site: Site, reader: Reader
 ) -> None:

@@ -22,7 +22,7 @@ time.time = lambda: time.time_ns() / 10**9
 """
 
 
-@follows("admin.md", "admin.md#release-a-teams-tickets", "admin.md#access")
+@follows("admin.md", "admin.md#release-a-teams-tickets")
 def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader) -> None:
     machines = site.cluster()
     token = site.take("held")
@@ -48,21 +48,10 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     slot = (machines.index(leader) + 1) % 3
     reader.admin(leader, f"transfer --to {slot}")
     eventually(lambda: site.leader() is machines[slot], "the other node leads")
-    secret = "/etc/ticketing/admin-secret"
-    for variables in (
-        f"TICKETING_ADMIN_SECRET_FILE={secret}",
-        f"TICKETING_ADMIN_SECRET=$(cat {secret}) TICKETING_ADMIN_ADDRESS=127.0.0.1:5229",
-    ):
-        reader.run(f"{variables} ticketing-admin status", leader)
-    (leader.home / "call.py").write_text(f"""
-import grpc
-from ticketing_server.admin import admin_pb2 as pb
-(service,) = pb.DESCRIPTOR.services_by_name.values()
-call = grpc.insecure_channel("127.0.0.1:5229").unary_unary(f"/{{service.full_name}}/Status")
-assert call(b"", metadata=[("authorization", "Bearer " + open("{secret}").read().strip())])
-""")
-    leader.run("python call.py")
-    reader.understands("authorization: Bearer SECRET")
+    status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketing-admin status"
+    reader.run(f"TICKETING_ADMIN_ADDRESS=127.0.0.1:5229 {status}", leader)
+    # test_runbooks_daemon.py administers the other server.
+    reader.understands("ticketingd")
     reader.admin(leader, "drain")
     assert leader.exit_code() == 0
     leader.admin("status", code=3)
