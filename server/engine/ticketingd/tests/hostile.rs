@@ -1,5 +1,8 @@
 //! Runs the checks of the fuzz targets on mutations of valid input. This needs no fuzzer.
 
+#[cfg(unix)]
+#[path = "../fuzz/admin_checks.rs"]
+mod admin_checks;
 #[path = "../fuzz/checks.rs"]
 mod checks;
 
@@ -41,6 +44,44 @@ fn http_requests() {
     let valid = b"GET /metrics?a=b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
     let answered = mutations(valid, 20_000).filter(|data| checks::http(data)).count();
     assert!((5_000..20_000).contains(&answered), "{answered} were answered");
+}
+
+/// `MUTATIONS` sets how many inputs are tried for each call.
+#[cfg(unix)]
+#[test]
+fn admin_calls() {
+    let count = std::env::var("MUTATIONS").map_or(2_000, |count| count.parse().unwrap());
+    let calls: [(&str, &str, &[u8], u16); 8] = [
+        ("Status", "proto", b"", 200),
+        ("ListTickets", "proto", b"\x0a\x01a\x10\x00\x18\x01", 200),
+        ("ListWaiters", "proto", b"\x0a\x01a\x10\x00\x18\xff\xff\xff\xff\x0f", 200),
+        ("ForceRelease", "proto", b"\x0a\x01a\x10\x01\x1a\x03why", 200),
+        ("ForceRelease", "proto", b"\x0a\x09 \\x41\xe2\x80\xae\xff\x10\x01", 404),
+        ("TransferLead", "proto", b"\x08\x01\x12\x03why", 400),
+        ("TakeSnapshot", "connect+proto", b"\0\0\0\0\0", 200),
+        ("Drain", "proto", b"\x0a\x03why", 200),
+    ];
+    for (name, content_type, body, status) in calls {
+        let (secret, length) = (admin_checks::SECRET, body.len());
+        let head = format!(
+            "POST /ticketing.admin.v1.Admin/{name} HTTP/1.1\r\nHost: [::1]:1\r\nAuthorization: Bearer {secret}\r\n\
+             Content-Type: application/{content_type}\r\nContent-Length: {length}\r\n\r\n"
+        );
+        let valid = [&[0x85], head.as_bytes(), body].concat();
+        assert_eq!(admin_checks::admin(&valid), Some(status), "{name}");
+        let same = mutations(&valid, count).filter(|data| admin_checks::admin(data) == Some(status)).count();
+        assert!((count / 5..count).contains(&same), "{name}: {same} got the same status");
+        // Most mutations of a whole request never get past its headers.
+        for body in mutations(&[body, b"\x78\x01\x78\x01"].concat(), count) {
+            let head = head.replace(&format!("Length: {length}"), &format!("Length: {}", body.len()));
+            assert!(admin_checks::admin(&[&[0xFF], head.as_bytes(), &body].concat()).is_some());
+        }
+        // Neither endless headers nor an endless body may be kept.
+        let endless = vec![b'x'; 1 << 21];
+        assert_eq!(admin_checks::admin(&[&[0xFF], &head.as_bytes()[..head.len() - 4], &endless].concat()), Some(431));
+        let head = head.replace(&format!("Length: {length}"), &format!("Length: {}", endless.len()));
+        assert!(admin_checks::admin(&[&[0xFF], head.as_bytes(), &endless].concat()).is_some());
+    }
 }
 
 #[test]
