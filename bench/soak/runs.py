@@ -19,6 +19,8 @@ from ticketing_conformance.script.cases import load_cases
 from ticketing_conformance.suites.catalogue import CASES_DIR
 from ticketing_server.driver.environment import clean_environment
 
+DAEMON_TESTS = "server/engine/ticketingd/tests"
+
 
 @dataclass(frozen=True)
 class LongRun:
@@ -45,6 +47,11 @@ OTHERS = (
         "interrupts",
         "The blocking Python client is interrupted at 20,000 random moments.",
         _module("pytest", "-q", "clients/python/tests/test_interrupts.py", "--interrupts=10000"),
+    ),
+    LongRun(
+        "taking-turns",
+        "Both servers are killed on one directory 200 times, and lose no grant.",
+        _module("pytest", "-qs", f"{DAEMON_TESTS}/test_taking_turns.py", "--turns=200"),
     ),
     LongRun(
         "steady-load",

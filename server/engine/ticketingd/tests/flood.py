@@ -18,6 +18,8 @@ WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 HOUR_MS = 3_600_000
 BATCH = 5000
 LAST_ID = 2**64 - 1
+SIGN_OF_LIFE = (c.REPLY_DROPPED, bytes(8) + bytes([c.DROP_LEASE_OVER]))
+"""What a server sends while a reply is delayed, for example by the replay of a long log."""
 
 
 def frame(op: int, request_id: int, body: bytes) -> bytes:
@@ -76,7 +78,8 @@ class Flooder:
     def _replies(self) -> Iterator[tuple[int, bytes]]:
         while True:
             op, length = struct.unpack("!BH", self._read(3))
-            yield op, self._read(length)
+            if (reply := (op, self._read(length))) != SIGN_OF_LIFE:
+                yield reply
 
     def _read(self, count: int) -> bytes:
         data = self._input.read(count)
