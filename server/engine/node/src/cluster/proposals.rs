@@ -6,14 +6,14 @@ use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::Table;
 
 use super::callers::Callers;
-use super::entries::{WORK_MAX, WORK_PER_TURN};
+use super::entries::WORK_PER_TURN;
 use super::turn_queue::{encode, TurnQueue, TurnRun};
 use crate::raft::core::Raft;
 use crate::raft::messages::BATCH;
 use crate::SECOND;
 
-/// The limit on the total cost of the entries that are proposed but not yet applied.
-const PROPOSED_WORK_MAX: usize = 2 * WORK_MAX;
+/// The entries that are proposed but not yet applied may cost this many work budgets.
+const PROPOSED_BUDGETS_MAX: usize = 2;
 /// From this much pending work on, requests are no longer delayed to batch them.
 const GATHERED_WORK: usize = 128;
 /// Below this much work in flight, requests are proposed at once.
@@ -44,7 +44,8 @@ impl Proposals {
 
     /// Return whether queued requests should become an entry now.
     pub fn is_due(&self, raft: &Raft, callers: &Callers, queue: &TurnQueue) -> bool {
-        if queue.size == 0 || self.work >= PROPOSED_WORK_MAX || !raft.may_propose() || queue.has_only_busy_clients() {
+        let has_room = self.work < PROPOSED_BUDGETS_MAX * queue.work_max;
+        if queue.size == 0 || !has_room || !raft.may_propose() || queue.has_only_busy_clients() {
             return false;
         }
         let has_gathered = || raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= GATHER_NS;

@@ -12,6 +12,7 @@ use ticketing_table::slab::NONE;
 use ticketing_table::table::{Table, SHARING_VERSION};
 use ticketing_table::wire::{self, Command};
 
+use super::entries::{ALONE_WORK_MAX, WORK_MAX};
 use super::leadership::{LeaderInfo, Leadership, ALONE, NOBODY, UNKNOWN_SLOT};
 use super::membership::cluster_id;
 use super::redirects::{Redirects, RETURNING_NS};
@@ -201,7 +202,7 @@ impl<S> Dispatcher<S, Serving> {
             full_cause: DISK_FULL.into(),
             cluster_time_ns: replica.stamp,
             replica,
-            queue: TurnQueue::default(),
+            queue: TurnQueue::new(if settings.is_durable_alone { ALONE_WORK_MAX } else { WORK_MAX }),
             leading_term: 0,
             term_version: settings.table_version,
             is_handing_over: false,
@@ -412,7 +413,7 @@ impl<S> Dispatcher<S, Serving> {
 
     /// Stop serving clients after losing leadership, and close the connections that were served.
     fn end_term(&mut self, now: u64) {
-        (self.mode.leading_term, self.mode.queue) = (0, TurnQueue::default());
+        (self.mode.leading_term, self.mode.queue) = (0, TurnQueue::new(self.mode.queue.work_max));
         let frame = frames::leader(&self.authority.leader);
         let welcomed = self.connections.iter().filter(|(_, connection)| connection.identity.is_some());
         for slot in welcomed.map(|(slot, _)| slot).collect::<Vec<_>>() {

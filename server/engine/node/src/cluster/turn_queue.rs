@@ -6,7 +6,7 @@ use ticketing_table::batch::{FRAMES, RUN_BYTES};
 use ticketing_table::table::Table;
 use ticketing_table::wire::{self, Command, Frame};
 
-use super::entries::{BYTES_MAX, REQUESTS_MAX, SHARE_MAX, WORK_MAX};
+use super::entries::{BYTES_MAX, REQUESTS_MAX, SHARE_MAX};
 
 /// Consecutive commands from one connection, in the form that a `BATCH` has.
 pub struct TurnRun {
@@ -67,10 +67,11 @@ pub fn encode(runs: &[TurnRun]) -> Vec<u8> {
     payload
 }
 
-#[derive(Default)]
 pub struct TurnQueue {
     pub requests: usize,
     pub size: usize,
+    /// The work budget of one entry.
+    pub work_max: usize,
     runs: VecDeque<TurnRun>,
     /// The number of each client's requests that have not been applied yet, from all its connections.
     under_way: HashMap<u64, usize>,
@@ -81,6 +82,11 @@ pub struct TurnQueue {
 }
 
 impl TurnQueue {
+    pub fn new(work_max: usize) -> Self {
+        let (runs, under_way, busy, commands) = Default::default();
+        TurnQueue { requests: 0, size: 0, work_max, runs, under_way, busy, commands }
+    }
+
     pub fn is_full(&self) -> bool {
         self.requests >= REQUESTS_MAX || self.size >= BYTES_MAX
     }
@@ -162,7 +168,7 @@ impl TurnQueue {
             // The sort is stable, so each client's requests stay in order.
             self.runs.make_contiguous().sort_by_key(|run| late.contains(&run.client));
         }
-        self.take_shares(table, WORK_MAX, &mut entry);
+        self.take_shares(table, self.work_max, &mut entry);
         for run in &entry.runs {
             self.requests -= run.requests;
             if entry.work >= SHARE_MAX && spent.get(&run.client).is_some_and(|&spent| spent >= SHARE_MAX) {
@@ -176,7 +182,7 @@ impl TurnQueue {
     /// Add up to `share` of work from each client to `entry`. Return what each has spent, and the clients
     /// that had more.
     fn take_shares(&mut self, table: &Table, share: usize, entry: &mut Taken) -> (HashMap<u64, usize>, HashSet<u64>) {
-        let (mut room, mut spent, mut late) = (WORK_MAX.saturating_sub(entry.work), HashMap::new(), Vec::new());
+        let (mut room, mut spent, mut late) = (self.work_max.saturating_sub(entry.work), HashMap::new(), Vec::new());
         while room > 0 && entry.size < BYTES_MAX {
             let Some(mut run) = self.runs.pop_front() else { break };
             let spent = spent.entry(run.client).or_default();
