@@ -76,9 +76,6 @@ impl Replica {
             let index = entry.index;
             return Err(format!("entry {index} needs table version {table_version}, this server has {TABLE_VERSION}"));
         }
-        if token_floor >= TOKEN_END {
-            return Err(format!("the token floor must be less than {TOKEN_END} (got {token_floor})"));
-        }
         if entry.term <= self.table.term {
             return Err(format!("term {} after term {}", entry.term, self.table.term));
         }
@@ -143,4 +140,12 @@ impl Replica {
         let (index, term, stamp, checksum) = head().ok_or_else(too_short)?;
         Ok(Replica { table: image::load(fields.0)?, index, term, stamp, checksum, batch: Batch::default() })
     }
+}
+
+#[test]
+fn the_token_floor_of_a_faulty_clock_is_ignored() {
+    let noop = Noop { table_version: 1, failover_grace_ms: 0, limits: Limits::default(), token_floor: u64::MAX };
+    let mut replica = Replica::default();
+    replica.apply(&Entry { index: 1, term: 1, kind: NOOP, stamp: 0, payload: noop.encode().into() }).unwrap();
+    assert_eq!(replica.table.last_token, 0);
 }
