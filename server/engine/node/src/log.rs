@@ -200,6 +200,15 @@ fn field_text(data: &[u8]) -> String {
     escaped(data, |at, letter| is_hidden(letter) || "\"\\".contains(letter) || (letter == ' ' && is_at_an_end(at)))
 }
 
+/// Return a key as text for people, which `ticketing-admin` turns back into the same bytes.
+pub fn readable(key: &[u8]) -> String {
+    escaped(key, |at, letter| match (letter, &key[at + letter.len_utf8()..]) {
+        (' ', rest) => at == 0 || rest.is_empty(),
+        ('\\', [b'x', high, low, ..]) => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),
+        _ => is_hidden(letter),
+    })
+}
+
 fn json_word(data: &[u8]) -> String {
     escaped(data, |_, letter| !letter.is_ascii_graphic() || "\"\\".contains(letter)).replace('\\', "\\\\")
 }

@@ -1,11 +1,10 @@
 //! Carries out the calls, with the checks, texts and log lines of the reference's `admin/service`.
 
-use std::fmt::Write;
 use std::sync::mpsc::TryRecvError;
 
 use prost::Message;
 use ticketing_node::dispatcher::Mode;
-use ticketing_node::log::{Fields, Level, Value};
+use ticketing_node::log::{readable, Fields, Level, Value};
 use ticketing_node::SECOND;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::Table;
@@ -218,31 +217,4 @@ fn no_such_ticket(table: &Table, key: &[u8], token: u64) -> Refusal {
 
 fn look(key: &[u8]) -> String {
     format!("see: ticketing-admin tickets --key {}", for_shell(readable(key).as_ref()))
-}
-
-/// Return a key as text for people, which `ticketing-admin` turns back into the same bytes.
-fn readable(key: &[u8]) -> String {
-    let (mut text, mut at) = (String::new(), 0);
-    let hex = |text: &mut String, bytes: &[u8]| bytes.iter().for_each(|byte| _ = write!(text, "\\x{byte:02x}"));
-    for chunk in key.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            let end = at + letter.len_utf8();
-            let is_escaped = match (letter, &key[end..]) {
-                (' ', rest) => at == 0 || rest.is_empty(),
-                ('\\', [b'x', high, low, ..]) => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),
-                ('\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}', _) => true,
-                ('\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}', _) => true,
-                _ => letter.is_control(),
-            };
-            if is_escaped {
-                hex(&mut text, &key[at..end]);
-            } else {
-                text.push(letter);
-            }
-            at = end;
-        }
-        hex(&mut text, chunk.invalid());
-        at += chunk.invalid().len();
-    }
-    text
 }
