@@ -258,7 +258,7 @@ class Levels:
         yield self._pytest("slow/docs", "docs/tests", f"--ignore-glob={RUNBOOKS}", *no_installs)
         server_suite = harness("conformance/ticketingd", f"--daemon={DAEMON}", "--suite=server")
         yield replace(_after_daemon(server_suite), builds=frozenset())
-        tested = ("-pticketing-table", "-pticketingd")
+        tested = ("-pticketing-table", "-pticketing-node", "-pticketingd")
         commands = [
             ("cargo", "test", ENGINE_MANIFEST, "--profile=checked", *tested),
             pytest("server/engine/ticketingd/tests"),
