@@ -49,7 +49,8 @@ def _tunnel(port: int, ca: Path) -> Iterator[int]:
             tunnel.kill()
 
 
-def _resident_mb(pid: int, field: str) -> dict[str, float]:
+def resident_mb(pid: int, field: str) -> dict[str, float]:
+    """Return a field of the process's status, such as `VmRSS`."""
     status = Path(f"/proc/{pid}/status").read_text()
     return {"mb": int(status.partition(f"{field}:")[2].split()[0]) * 1024 / 1e6}
 
@@ -57,9 +58,9 @@ def _resident_mb(pid: int, field: str) -> dict[str, float]:
 def _memory(plan: Plan, *, tls: bool) -> Iterator[Round]:
     for _ in range(plan.rounds):
         with running(tls=tls) as ours:
-            idle = _resident_mb(ours.pid, "VmRSS")
+            idle = resident_mb(ours.pid, "VmRSS")
             load.run(ours, seconds=plan.seconds / 2, warmup=0.1, in_flight=64)
-            yield {"start": idle, OURS: _resident_mb(ours.pid, "VmHWM") | {"idle_mb": idle["mb"]}}
+            yield {"start": idle, OURS: resident_mb(ours.pid, "VmHWM") | {"idle_mb": idle["mb"]}}
 
 
 def _hand_off(plan: Plan) -> Iterator[Round]:

@@ -39,6 +39,8 @@ class Gate:
     limit: float
     at_least: bool
     is_absolute: bool = False
+    unit: str = ""
+    """The unit of an absolute limit, if it isn't that of the figure."""
 
 
 @dataclass(frozen=True, slots=True)

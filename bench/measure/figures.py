@@ -13,6 +13,7 @@ from measure import (
     cluster_figures,
     command,
     daemon_figures,
+    disk_figures,
     hand_off_figures,
     load,
     redis_figures,
@@ -187,6 +188,7 @@ def _memory_figures(suffix: str, key_bytes: str) -> tuple[Figure, ...]:
 FIGURES: tuple[Figure, ...] = (
     *redis_figures.FIGURES,
     *daemon_figures.FIGURES,
+    *disk_figures.FIGURES,
     *cluster_figures.FIGURES,
     *clients.figures(),
     command.FIGURE,

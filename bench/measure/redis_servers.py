@@ -71,16 +71,24 @@ def versions() -> str:
 
 
 @contextmanager
-def running(kind: Kind) -> Iterator[Running]:
-    """Start a server without persistence, to match the in-memory Ticketing server."""
+def running(kind: Kind, disk: Path | None = None) -> Iterator[Running]:
+    """Start a server in memory and on one core, or one that syncs each write to `disk`."""
     if not (found := find(kind)):
         raise BenchError(MISSING)
     [port] = free_ports(1)
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory(dir=disk) as folder:
         command = [found[0], "--port", str(port), "--bind", "127.0.0.1", "--dir", folder]
-        command += ["--save", "", "--appendonly", "no"]
+        command += [
+            "--save",
+            "",
+            "--appendonly",
+            "yes" if disk else "no",
+            "--appendfsync",
+            "always",
+        ]
+        cpus = None if disk else {servers.SERVER_CPU}
         log = Path(folder) / "log"
-        with servers.process(command, log, clean_environment(), {servers.SERVER_CPU}) as server:
+        with servers.process(command, log, clean_environment(), cpus) as server:
             servers.wait_for_port(server, log, port)
             yield Running("redis", port, server.pid, kind.unlock)
 

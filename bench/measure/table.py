@@ -76,7 +76,8 @@ def _ratio(value: Value | None = None) -> Cell:
 
 def _goal(result: Result) -> str:
     def verdict(gate: Gate) -> str:
-        limit = f"{gate.limit:g} {result.figure.unit}" if gate.is_absolute else f"{gate.limit:g}"
+        unit = gate.unit or result.figure.unit
+        limit = f"{gate.limit:g} {unit}" if gate.is_absolute else f"{gate.limit:g}"
         said = "UNDECIDED" if not result.first else "met" if result.meets(gate) else "NOT MET"
         return f"{'≥' if gate.at_least else '≤'} {limit} {said}"
 
@@ -105,6 +106,13 @@ PAGE: dict[str, dict[str, Cell]] = {
         "server": _title,
         "MB under 50 × 64": _ours(),
         "MB when idle": _ours(itemgetter("idle_mb")),
+    },
+    "disk": {
+        "server and load": _title,
+        "peer, also on disk": _peer,
+        **_RATE,
+        "peak MB": _both(itemgetter("mb")),
+        "ratio of requests/s": _ratio(),
     },
     "contended": {
         "one key, 8 callers": _title,
