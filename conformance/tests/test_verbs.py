@@ -6,7 +6,9 @@ A raw connection stands in for the client. The tests also use a proxy and a scri
 from pathlib import Path
 
 import pytest
+from ticketing_conformance import runner
 from ticketing_conformance.adapters.languages import AdapterPool, Language
+from ticketing_conformance.adapters.process import Answer
 from ticketing_conformance.peers.server_pool import ServerPool
 from ticketing_conformance.runner import NARROW_ATTEMPTS, Outcome, Run, run_case
 from ticketing_conformance.script.cases import parse_cases
@@ -163,3 +165,19 @@ def test_only_a_narrow_case_gets_another_attempt(monkeypatch):
     assert attempts("narrow", *["late"] * NARROW_ATTEMPTS).verdict == "failed"
     assert attempts("narrow", "crash", "").verdict == "broken"
     assert attempts("dirty", "late", "").verdict == "failed"
+
+
+@pytest.mark.parametrize(
+    ("scale", "kind", "limit_ms", "expected"),
+    [(3, "connection", 0, 3), (1, "connection", 0, 1), (3, "connection", 10**6, 1), (3, "x", 0, 1)],
+)
+def test_an_open_that_runs_out_of_time_gets_scale_attempts(
+    monkeypatch, scale, kind, limit_ms, expected
+):
+    calls = []
+    monkeypatch.setattr(runner, "WHOLE_SCALE", scale)
+    monkeypatch.setattr(runner, "CLIENT_CONNECT_TIMEOUT_MS", limit_ms)
+    monkeypatch.setattr(Run, "adapter", lambda *_: calls.append("open"))
+    monkeypatch.setattr(Run, "_answer", lambda *_: Answer("err", {"kind": kind}))
+    assert run("  open").verdict == "failed"
+    assert len(calls) == expected

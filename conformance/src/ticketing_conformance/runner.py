@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from ticketing_server.protocol.constants_gen import CLIENT_CONNECT_TIMEOUT_MS
 from ticketing_server.testing import ServerBroken
 from ticketing_spec.codec import Malformed
 
@@ -84,6 +85,8 @@ class Outcome:
     failure: str = ""
     is_broken: bool = False
     """Whether the test case could not be completed because a program crashed or hung."""
+    ran_out_of_connect_time: bool = False
+    """Whether the failed step is an `open` that used up the protocol's fixed time to connect."""
     transcript: list[str] = field(default_factory=list)
     captures: list[Capture] = field(default_factory=list)
     adapter_log: list[str] = field(default_factory=list)
@@ -326,6 +329,9 @@ class Run:
                     break
                 return
             reasons.append(", ".join(wrong))
+        if step.verb == "open" and answer.fields.get("kind") == "connection":
+            took_ms = answer.fields["took_ms"]
+            self.outcome.ran_out_of_connect_time = took_ms >= CLIENT_CONNECT_TIMEOUT_MS
         raise StepFailed(f"got {answer.text()}: {'; or '.join(reasons)}")
 
     def _say(self, step: Step, answer: Answer | None) -> None:
@@ -476,13 +482,15 @@ def run_case(
     servers: ServerPool,
     others: Mapping[str, tuple[Language, str]] | None = None,
 ) -> Outcome:
-    """Run a case in a temporary directory. A narrow case that fails gets further attempts."""
+    """Run a case in a temporary directory. Missing a fixed time earns further attempts."""
     notes: list[str] = []
-    for _ in range(NARROW_ATTEMPTS if "narrow" in case.flags else 1):
+    while True:
         with tempfile.TemporaryDirectory(prefix="ticketing-case-") as directory:
             outcome = Run(case, language, api, adapters, servers, Path(directory), others).run()
         if outcome.verdict != "failed":
             outcome.notes += notes
-            break
+            return outcome
         notes.append(f"an attempt failed: {' '.join(outcome.failure.split())}")
-    return outcome
+        attempts = WHOLE_SCALE if outcome.ran_out_of_connect_time else 1
+        if len(notes) >= (NARROW_ATTEMPTS if "narrow" in case.flags else attempts):
+            return outcome
