@@ -6,3 +6,6 @@ import sys
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).parents[1]), str(Path(__file__).parents[2] / "sim")]
+sys.path.append(str(Path(__file__).parents[1] / "sim"))
+
+from rust_garbage import collect_rust_garbage  # noqa: E402, F401

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "sim"))
+sys.path[:0] = [str(Path(__file__).parents[up] / "sim") for up in (1, 2)]
+
+from rust_garbage import collect_rust_garbage  # noqa: E402, F401
 
 
 @pytest.fixture
