@@ -56,6 +56,8 @@ class Plan:
     """Maps the slot of each node that has a size-limited disk to the disk's size in MiB."""
     program: tuple[str, ...] = ()
     """The command that starts a node. If empty, the installed server is used."""
+    program_of: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
+    """The commands of single nodes, keyed by slot. These override `program`."""
 
 
 def now_ns() -> int:
@@ -125,11 +127,14 @@ class Cluster:
     def _node(self, slot: int) -> RealServer:
         flags = self._flags(slot, self.plan.flags_of.get(slot, ()))
         environment = {"TICKETING_CLUSTER_SECRET": CLUSTER_SECRET, **self.plan.environment}
-        inside = self.network.inside(slot) if self.network else []
-        program = [*inside, *(self.plan.program or RealServer.command())]
+        command = self._command(slot, self.plan.program_of.get(slot, self.plan.program))
         return RealServer(
-            flags, environment, program, listen=self.clients[slot], http_listen=self._http[slot]
+            flags, environment, command, listen=self.clients[slot], http_listen=self._http[slot]
         )
+
+    def _command(self, slot: int, program: tuple[str, ...]) -> list[str]:
+        inside = self.network.inside(slot) if self.network else []
+        return [*inside, *(program or RealServer.command())]
 
     @property
     def url(self) -> str:
@@ -154,8 +159,13 @@ class Cluster:
         self._mark()
         return self._servers[slot].terminate()
 
-    def again(self, slot: int) -> None:
-        """Restart a node that was stopped or killed. The node keeps its files."""
+    def again(self, slot: int, program: tuple[str, ...] | None = None) -> None:
+        """Restart a node that was stopped or killed. The node keeps its files.
+
+        If `program` is given, the node runs it from now on. It has the form of `Plan.program`.
+        """
+        if program is not None:
+            self._servers[slot].program = self._command(slot, program)
         self._servers[slot].start()
 
     def change(self, slot: int, own: tuple[str, ...]) -> None:
