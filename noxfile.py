@@ -57,7 +57,7 @@ def demo(session: nox.Session) -> None:
 
 @nox.session(name="cluster-demo")
 def cluster_demo(session: nox.Session) -> None:
-    """Show that waiters keep their places when a leader is killed. Takes about 30 seconds."""
+    """Show that waiters keep their places when a leader is killed. `-- --help` lists options."""
     run(session, "-m", "tools.demo.failover", *session.posargs)
 
 

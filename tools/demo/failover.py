@@ -20,11 +20,13 @@ from pathlib import Path
 
 import ticketing
 from ticketing_conformance.cluster.history import TOKEN_FLOOR_SHIFT, Mark
-from ticketing_conformance.cluster.nodes import Cluster, Plan, now_ns
+from ticketing_conformance.cluster.nodes import NATIVE, PYTHON, Cluster, Plan, now_ns
 
+from tools.daemon_build import daemon
 from tools.demo.recording import Line, picture
 
 NAMES = ("anna", "ben", "carla", "david", "emma", "felix")
+SERVERS = {PYTHON: "ticketing-server", NATIVE: "ticketingd"}
 KEY = "printer"
 SECRET = "the-secret-of-the-demo"
 HOLD_S = 0.35
@@ -173,10 +175,18 @@ def main() -> int:
     parser.add_argument(
         "--picture", type=Path, metavar="FILE", help="record the demo as an animated SVG"
     )
+    parser.add_argument(
+        "--node",
+        choices=SERVERS,
+        default=PYTHON,
+        help="the server that the nodes run: ticketing-server, or ticketingd, which needs Rust"
+        " (default python)",
+    )
     options = parser.parse_args()
     logging.basicConfig(level=logging.ERROR)
-    print("starting three nodes …", flush=True)
-    cluster = Cluster(Plan(environment={"TICKETING_SECRET": SECRET}))
+    program = (daemon(),) if options.node == NATIVE else ()
+    print(f"starting three nodes of {SERVERS[options.node]} …", flush=True)
+    cluster = Cluster(Plan(environment={"TICKETING_SECRET": SECRET}, program=program))
     try:
         cluster.wait_whole()
         print(f"clients connect to {cluster.url}\n", flush=True)

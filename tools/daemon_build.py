@@ -1,0 +1,24 @@
+"""Builds `ticketingd` for tests and demos, unless the variable TICKETINGD names a build to use."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from functools import cache
+
+from tools.environments import ENGINE
+
+
+@cache
+def daemon() -> str:
+    """Return the program's path. Raise SystemExit if building it needs the missing cargo."""
+    if given := os.environ.get("TICKETINGD"):
+        if (found := shutil.which(given)) is None:
+            raise FileNotFoundError(f"TICKETINGD must be a program (got {given!r})")
+        return os.path.abspath(found)
+    if shutil.which("cargo") is None:
+        raise SystemExit("building ticketingd needs cargo: https://rustup.rs")
+    build = ["cargo", "build", "--locked", "--profile=checked", "-pticketingd"]
+    subprocess.run([*build, "--target-dir=target"], cwd=ENGINE, check=True)
+    return str(ENGINE / "target" / "checked" / "ticketingd")
