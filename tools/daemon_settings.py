@@ -9,8 +9,8 @@ import json
 import os
 import sys
 
-from ticketing_server.protocol.constants_gen import KEEPALIVE_S_CLUSTER
 from ticketing_server.settings import values
+from ticketing_server.settings.cluster import SIZES
 from ticketing_server.settings.table import SETTINGS, Setting
 
 from tools import daemon_messages
@@ -18,23 +18,17 @@ from tools.deploy_page import DAEMON_SETTINGS, field_of
 from tools.environments import ROOT
 
 REFUSED = {
-    "protocol version 3": "listen-v3",
-    "/status and the console": "http-host http-token-file",
-    "clusters": "cluster slot peer-listen advertise cluster-secret-file cluster-secret"
-    " peer-tls-cert peer-tls-key peer-tls-ca",
-    "a choice of event loop and lock table": "loop engine",
+    "listen-v3": "for clients of protocol version 3, use ticketing-server. A cluster with such"
+    " clients must keep all nodes on ticketing-server, because any node can become the leader",
+    "http-host": "for /status, use ticketing-server",
+    "http-token-file": "for /status, use ticketing-server",
+    "loop": "it has only one event loop, so remove the setting, or use ticketing-server",
+    "engine": "it has only the compiled lock table, so remove the setting, or use ticketing-server",
 }
-"""What only `ticketing-server` has, and the settings for it. ticketingd has all the others."""
+"""The settings that only `ticketing-server` has, and what to do. ticketingd has all the others."""
 
 REWORDED = {
     "http-listen": (", probes and the console", " and probes"),
-    "keepalive": (
-        f"; the default in a cluster is {KEEPALIVE_S_CLUSTER}s, so that clients notice a dead"
-        " leader sooner",
-        "",
-    ),
-    "restart-grace": (" or a whole cluster", ""),
-    "failover-grace": (" or a change of leader", ""),
     "admin-listen": (" (gRPC)", ""),
     "admin-secret-file": (" and for actions in the console", ""),
 }
@@ -44,6 +38,9 @@ _KINDS: dict[object, str] = {
     values.parse_listen: "ClientAddresses",
     values.parse_http_listen: "HttpAddresses",
     values.parse_addresses: "AdminAddresses",
+    values.parse_peer_listen: "PeerAddresses",
+    values.parse_advertise: "OneAddress",
+    values.parse_cluster: "Nodes",
     values.parse_path: "File",
 }
 _TEMPLATE = """\
@@ -63,6 +60,10 @@ pub enum Kind {
     ClientAddresses,
     HttpAddresses,
     AdminAddresses,
+    PeerAddresses,
+    /// An address that others connect to.
+    OneAddress,
+    Nodes,
     File,
     Directory,
     Count(u64, u64),
@@ -82,9 +83,9 @@ name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> S
 pub const SETTINGS: &[Setting] = &[
 %s];
 
-/// What only `ticketing-server` has, and the settings for it. One of the names is only a variable.
+/// The settings that only `ticketing-server` has, and what to do instead.
 #[rustfmt::skip]
-pub const REFUSED: &[(&str, &[&str])] = &[
+pub const REFUSED: &[(&str, &str)] = &[
 %s];
 """
 
@@ -104,6 +105,8 @@ def kind_of(setting: Setting) -> str:
             return "Size"
         case {"choices": choices}:
             return f"Choice(&{literal(choices)})"
+    if setting.name == "slot":
+        return f"Count(0, {max(SIZES) - 1})"
     if setting.takes == "the path of a directory":
         return "Directory"
     if setting.parse not in _KINDS:
@@ -121,11 +124,10 @@ def row(setting: Setting) -> str:
 
 def table() -> str:
     """Return the text of ticketingd's settings/table.rs."""
-    refused = " ".join(REFUSED.values()).split()
     return _TEMPLATE % (
-        "".join(row(setting) for setting in SETTINGS if setting.name not in refused),
+        "".join(row(setting) for setting in SETTINGS if setting.name not in REFUSED),
         "".join(
-            f"    ({literal(it)}, &{literal(names.split())}),\n" for it, names in REFUSED.items()
+            f"    ({literal(name)},\n        {literal(it)}),\n" for name, it in REFUSED.items()
         ),
     )
 

@@ -25,7 +25,10 @@ DEPLOY = ROOT / "deploy"
 DAEMON_SETTINGS = ROOT / "server/engine/ticketingd/src/settings/table.rs"
 DAEMON_DOCKERFILE = DEPLOY / "Dockerfile.ticketingd"
 _FROM_THE_FORM = ("build", "image", "pull_policy", "environment", "mem_limit", "ports", "volumes")
-_NOT_FOR_THE_DAEMON = ("data-dir", "failover-grace", "admin-")
+_NOT_FOR_THE_DAEMON = (
+    "data-dir", "failover-grace", "admin-", "cluster", "slot", "peer-", "advertise", "http-host",
+    "http-token-file",
+)  # fmt: skip
 """How the names of the settings begin that the form never gives to ticketingd."""
 
 

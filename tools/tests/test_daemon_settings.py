@@ -25,6 +25,6 @@ def test_ci_refuses_a_changed_default(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_setting_that_ticketingd_cannot_follow_is_an_error() -> None:
     with pytest.raises(SystemExit, match="can't parse --cluster"):
-        daemon_settings.row(BY_NAME["cluster"])
-    with pytest.raises(SystemExit, match="--keepalive has changed"):
-        daemon_settings.row(replace(BY_NAME["keepalive"], about="something else"))
+        daemon_settings.row(replace(BY_NAME["cluster"], parse=lambda text: text))
+    with pytest.raises(SystemExit, match="--admin-listen has changed"):
+        daemon_settings.row(replace(BY_NAME["admin-listen"], about="something else"))

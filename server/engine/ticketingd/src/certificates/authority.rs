@@ -14,7 +14,7 @@ use rustls::pki_types::DnsName;
 
 use crate::driver::system;
 use crate::settings::tls::certificate::{
-    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE, PURPOSES,
+    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE, PURPOSES, SERVER_AUTH,
     SUBJECT_KEY_ID,
 };
 use crate::settings::tls::pem;
@@ -22,7 +22,6 @@ use crate::settings::tls::pem;
 const CERTIFICATE_DAYS: u32 = 730;
 const AUTHORITY_DAYS: u32 = 3_650;
 const DAY: Duration = Duration::from_secs(86_400);
-const SERVER_AUTH: &str = "1.3.6.1.5.5.7.3.1";
 const ECDSA_WITH_SHA256: &str = "1.2.840.10045.4.3.2";
 const EC_PUBLIC_KEY: &str = "1.2.840.10045.2.1";
 const P256: &str = "1.2.840.10045.3.1.7";

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use mio::event::{Event, Source};
 use mio::{Interest, Registry, Token};
+use rustls::pki_types::ServerName;
 use rustls::server::{AcceptedAlert, Acceptor};
-use rustls::{HandshakeKind, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, Connection, HandshakeKind, ServerConnection};
 
 use crate::settings::tls::Configs;
 
@@ -40,6 +41,20 @@ struct Wire {
     is_readable: bool,
     /// Whether the peer has closed its side, so that the input must be read to its end.
     is_hung_up: bool,
+    /// The system's number for the first error, or 0.
+    failure: i32,
+}
+
+fn is_transient(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
+
+impl Wire {
+    fn note(&mut self, error: &io::Error) {
+        if self.failure == 0 && !is_transient(error) {
+            self.failure = error.raw_os_error().unwrap_or(0);
+        }
+    }
 }
 
 impl Read for Wire {
@@ -51,7 +66,10 @@ impl Read for Wire {
         self.is_readable = match &result {
             // With epoll, a short read proves that the socket is empty, which saves a system call.
             Ok(bytes) => *bytes == buffer.len() || self.is_hung_up || !cfg!(target_os = "linux"),
-            Err(error) => error.kind() != ErrorKind::WouldBlock,
+            Err(error) => {
+                self.note(error);
+                error.kind() != ErrorKind::WouldBlock
+            }
         };
         result
     }
@@ -76,7 +94,7 @@ pub struct Socket {
     wire: Wire,
     /// With TLS, `opening` is set first, and then `tls` replaces it.
     opening: Option<Box<Opening>>,
-    tls: Option<Box<ServerConnection>>,
+    tls: Option<Box<Connection>>,
     /// Whether `tls` may hold more input.
     has_plaintext: bool,
     /// Whether all input has been read.
@@ -91,7 +109,7 @@ pub struct Socket {
 impl Socket {
     pub fn new(stream: Box<dyn Stream>, tls: Option<Arc<Configs>>) -> Self {
         Socket {
-            wire: Wire { stream, is_readable: false, is_hung_up: false },
+            wire: Wire { stream, is_readable: false, is_hung_up: false, failure: 0 },
             opening: tls.map(|configs| Box::new(Opening { acceptor: Acceptor::default(), configs })),
             tls: None,
             has_plaintext: false,
@@ -100,6 +118,31 @@ impl Socket {
             awaits_room: false,
             is_queued: false,
         }
+    }
+
+    /// Wrap a stream that this server has connected. With TLS, the other side needs a certificate for
+    /// this host name or IP address. Call `write` whenever `wants_write`, but with no data while `is_securing`.
+    pub fn dialed(stream: Box<dyn Stream>, tls: Option<(Arc<ClientConfig>, &str)>) -> Result<Socket, String> {
+        let mut socket = Socket::new(stream, None);
+        // The event that reported the connection may also have reported input.
+        socket.wire.is_readable = true;
+        if let Some((config, host)) = tls {
+            // A certificate has no place for the zone of an IPv6 address.
+            let name = ServerName::try_from(host.split('%').next().unwrap_or(host).to_owned())
+                .map_err(|_| format!("TLS needs a valid host name or IP address (got {host:?})"))?;
+            let tls = ClientConnection::new(config, name).map_err(|error| format!("TLS can't be set up: {error}"))?;
+            socket.tls = Some(Box::new(tls.into()));
+        }
+        Ok(socket)
+    }
+
+    pub fn options(&self) -> socket2::SockRef<'_> {
+        self.wire.stream.options()
+    }
+
+    /// Return the system's text for the error that ended the connection, if there was one.
+    pub fn failure(&self) -> Option<String> {
+        (self.wire.failure != 0).then(|| ticketing_node::explain(&io::Error::from_raw_os_error(self.wire.failure)))
     }
 
     pub fn register(&mut self, registry: &Registry, token: Token) {
@@ -151,8 +194,9 @@ impl Socket {
 
     /// Whether the next step of the TLS handshake costs a signature.
     fn is_unsigned(&self) -> bool {
-        let awaits_retry = |tls: &ServerConnection| {
-            tls.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest)
+        let awaits_retry = |tls: &Connection| {
+            matches!(tls, Connection::Server(_))
+                && tls.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest)
                 && tls.negotiated_key_exchange_group().is_none()
         };
         self.opening.is_some() || self.tls.as_deref().is_some_and(awaits_retry)
@@ -189,8 +233,6 @@ impl Socket {
             return Ok(0);
         }
         let mut input = |result: io::Result<usize>| {
-            let is_transient =
-                |error: &io::Error| matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted);
             self.has_ended |= result.as_ref().map_or_else(|error| !is_transient(error), |&bytes| bytes == 0);
             result.unwrap_or(0)
         };
@@ -204,7 +246,7 @@ impl Socket {
             }
             match opening.accept() {
                 Ok(None) => {}
-                Ok(Some(tls)) => (self.opening, self.tls) = (None, Some(Box::new(tls))),
+                Ok(Some(tls)) => (self.opening, self.tls) = (None, Some(Box::new(tls.into()))),
                 Err((error, mut alert)) => {
                     _ = alert.write_all(&mut self.wire.stream);
                     self.end_writing();
@@ -257,7 +299,10 @@ impl Socket {
                 Ok(bytes) => taken += bytes,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return (taken, true),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(_) => self.fail(),
+                Err(error) => {
+                    self.wire.note(&error);
+                    self.fail();
+                }
             }
         }
         (data.len(), false)

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod admin;
 pub mod as_written;
+pub mod cluster;
 mod lines;
 pub mod memory;
 pub mod secrets;
@@ -18,12 +19,14 @@ use std::sync::mpsc::{channel, Receiver, Sender};
 use ticketing_node::dispatcher::{Limits, Secret};
 use ticketing_node::explain;
 use ticketing_node::log::Level;
+use ticketing_table::constants_gen::KEEPALIVE_S_CLUSTER;
 
 use self::access::Access;
 use self::admin::AdminSettings;
 use self::as_written::{for_shell, is_wrapped, trimmed};
+use self::cluster::ClusterSettings;
 use self::memory::Budget;
-use self::sources::{Given, ADMIN_SECRET_VARIABLE, SECRET_VARIABLE};
+use self::sources::{Given, SECRET_VARIABLE};
 use self::tls::TlsFiles;
 use self::values::Address;
 
@@ -36,7 +39,10 @@ fn limits(given: &Given) -> Result<Limits, String> {
         held_keys: given.number("max-held-keys")?,
         unsent_bytes: given.number("max-unsent-bytes")?,
         max_lease_ms: given.number("max-lease")?,
-        keepalive_s: given.number("keepalive")? / 1000,
+        keepalive_s: match given.has("cluster") && !given.has("keepalive") {
+            true => KEEPALIVE_S_CLUSTER.into(),
+            false => given.number("keepalive")? / 1000,
+        },
         reattach_grace_ms: given.number("reattach-grace")?,
         restart_grace_ms: given.number("restart-grace")?,
         buffered_bytes: None,
@@ -52,6 +58,7 @@ pub struct Settings {
     /// The warnings from each load of the TLS files.
     pub tls_warnings: Receiver<String>,
     pub data_dir: Option<PathBuf>,
+    pub cluster: Option<ClusterSettings>,
     pub failover_grace_ms: u64,
     pub limits: Limits,
     pub memory: Budget,
@@ -66,8 +73,12 @@ impl Settings {
         let memory = Budget::apply(given, &mut limits)?;
         let (warn, tls_warnings) = channel();
         let admin = AdminSettings::load(given, warn.clone())?;
+        let cluster = ClusterSettings::load(given, warn.clone())?;
         let settings = Settings {
-            listen: given.addresses("listen")?,
+            listen: match &cluster {
+                Some(cluster) if !given.has("listen") => cluster.default_listen(given)?,
+                _ => given.addresses("listen")?,
+            },
             http_listen: http_listen(given)?,
             data_dir: data_dir(given)?,
             failover_grace_ms: given.number("failover-grace")?,
@@ -77,6 +88,7 @@ impl Settings {
             log_level: Level::ALL[given.number("log-level")? as usize],
             access: load_access(given, &admin)?,
             admin,
+            cluster,
             tls: tls_files(given, "", warn)?,
             tls_warnings,
             ready_file: ready_file(given)?,
@@ -105,16 +117,15 @@ impl Settings {
 
     pub fn warnings(&self, given: &Given) -> Vec<String> {
         let mut found = self.access.warnings();
-        if let Some(path) = self.access.secret_file.as_ref().filter(|path| crate::driver::system::is_public(path)) {
-            found.push(format!("every user of this machine can read or write {}", path.display()));
-        }
+        found.extend(self.cluster.iter().flat_map(ClusterSettings::warnings));
+        found.extend(public_file(&self.access.secret_file));
         if self.tls.is_none() {
             let exposed = self.listen.iter().filter(|address| !address.is_local());
             found.extend(exposed.map(|address| format!("other machines may reach {address}, which does not use TLS")));
         } else if self.listen.iter().all(Address::is_unix) {
             found.push("--tls-cert has no effect, because --listen has no TCP address".into());
         }
-        for (variable, secret) in [(SECRET_VARIABLE, &given.secret), (ADMIN_SECRET_VARIABLE, &given.admin_secret)] {
+        for (variable, secret) in given.secret_variables() {
             let secret = String::from_utf8_lossy(secret);
             if trimmed(&secret) != secret || is_wrapped(&secret) {
                 let problem = "has white space, quotes or a comment around it, which count as part of the secret";
@@ -125,6 +136,12 @@ impl Settings {
         found.extend(self.memory.warnings(crate::driver::memory::allowed()));
         [found, given.warnings.clone()].concat()
     }
+}
+
+/// Return a warning if a file of secrets is open to all users.
+fn public_file(path: &Option<PathBuf>) -> Option<String> {
+    let path = path.as_ref().filter(|path| crate::driver::system::is_public(path))?;
+    Some(format!("every user of this machine can read or write {}", path.display()))
 }
 
 /// Return the HTTP addresses. If clients get only free ports, HTTP gets one by default too.
@@ -179,16 +196,20 @@ fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> R
 }
 
 fn tls_files(given: &Given, prefix: &'static str, warnings: Sender<String>) -> Result<Option<TlsFiles>, String> {
-    let path = |part: &str| given.path(&format!("{prefix}tls-{part}"));
-    let (cert_flag, key_flag) = (format!("--{prefix}tls-cert"), format!("--{prefix}tls-key"));
-    let missing = match (path("cert")?, path("key")?, path("client-ca")?) {
-        (None, None, None) => return Ok(None),
-        (Some(cert), Some(key), client_ca) => return Ok(Some(TlsFiles { prefix, cert, key, client_ca, warnings })),
-        (None, None, _) => format!("{cert_flag}, {key_flag}"),
-        (None, _, _) => cert_flag.clone(),
-        (_, None, _) => key_flag.clone(),
-    };
-    Err(format!("TLS needs {cert_flag} and {key_flag} together; missing: {missing}"))
+    let names = ["cert", "key", tls::ca_part(prefix)].map(|part| format!("{prefix}tls-{part}"));
+    let needed = &names[..if prefix == tls::PEER { 3 } else { 2 }];
+    let missing = Vec::from_iter(needed.iter().filter(|name| !given.has(name)).map(String::as_str));
+    match (given.path(&names[0])?, given.path(&names[1])?, given.path(&names[2])?) {
+        (None, None, None) => Ok(None),
+        (Some(cert), Some(key), client_ca) if missing.is_empty() => {
+            Ok(Some(TlsFiles { prefix, cert, key, client_ca, warnings }))
+        }
+        _ => {
+            let (most, last) = needed.split_at(needed.len() - 1);
+            let (most, last, missing) = (most.join(", --"), &last[0], missing.join(", --"));
+            Err(format!("TLS needs --{most} and --{last} together; missing: --{missing}"))
+        }
+    }
 }
 
 fn data_dir(given: &Given) -> Result<Option<PathBuf>, String> {

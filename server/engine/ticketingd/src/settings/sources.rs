@@ -6,10 +6,11 @@ use std::path::PathBuf;
 
 use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed};
 use super::table::{Kind, Setting, REFUSED, SETTINGS};
-use super::values::Address;
+use super::values::{self, Address};
 
 pub const SECRET_VARIABLE: &str = "TICKETING_SECRET";
 pub const ADMIN_SECRET_VARIABLE: &str = "TICKETING_ADMIN_SECRET";
+pub const CLUSTER_SECRET_VARIABLE: &str = "TICKETING_CLUSTER_SECRET";
 
 #[derive(Default)]
 pub struct Given {
@@ -19,6 +20,8 @@ pub struct Given {
     pub secret: Vec<u8>,
     /// The value of `TICKETING_ADMIN_SECRET`, which is never trimmed.
     pub admin_secret: Vec<u8>,
+    /// The value of `TICKETING_CLUSTER_SECRET`, which is never trimmed.
+    pub cluster_secret: Vec<u8>,
     pub warnings: Vec<String>,
 }
 
@@ -32,8 +35,8 @@ fn setting(name: &str) -> &'static Setting {
 
 /// Return an error if `called` is the flag or variable of a setting that only the reference has.
 fn check_supported(called: &str, spell: impl Fn(&str) -> String) -> Result<(), String> {
-    match REFUSED.iter().find(|(_, names)| names.iter().any(|name| spell(name) == called)) {
-        Some((what, _)) => Err(format!("{called} is not supported by ticketingd; for {what}, use ticketing-server")),
+    match REFUSED.iter().find(|(name, _)| spell(name) == called) {
+        Some((_, advice)) => Err(format!("{called} is not supported by ticketingd; {advice}")),
         None => Ok(()),
     }
 }
@@ -46,7 +49,7 @@ fn suggestion(given: &str, known: impl Iterator<Item = String>, least: f64) -> O
 }
 
 fn all_names() -> impl Iterator<Item = &'static str> {
-    SETTINGS.iter().map(|setting| setting.name).chain(REFUSED.iter().flat_map(|(_, names)| names.iter().copied()))
+    SETTINGS.iter().map(|setting| setting.name).chain(REFUSED.iter().map(|(name, _)| *name))
 }
 
 impl Given {
@@ -61,12 +64,10 @@ impl Given {
     }
 
     pub fn add_flag(&mut self, setting: &Setting, text: &str) -> Result<(), String> {
-        let text = match (self.flags.get(setting.name), setting.kind) {
-            (None, _) => trimmed(text).into(),
-            (Some(earlier), Kind::ClientAddresses | Kind::HttpAddresses | Kind::AdminAddresses) => {
-                format!("{earlier},{}", trimmed(text))
-            }
-            (Some(_), _) => return Err(format!("--{} can only have one value", setting.name)),
+        let text = match self.flags.get(setting.name) {
+            None => trimmed(text).into(),
+            Some(earlier) if setting.kind.is_list() => format!("{earlier},{}", trimmed(text)),
+            Some(_) => return Err(format!("--{} can only have one value", setting.name)),
         };
         self.flags.insert(setting.name, text);
         Ok(())
@@ -85,10 +86,11 @@ impl Given {
         }
         self.secret = found.remove(SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
         self.admin_secret = found.remove(ADMIN_SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
+        self.cluster_secret = found.remove(CLUSTER_SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
         for (name, value) in found.iter().filter(|(_, value)| !trimmed(&value.to_string_lossy()).is_empty()) {
             check_supported(name, variable)?;
             let Some(setting) = SETTINGS.iter().find(|setting| variable(setting.name) == *name) else {
-                let known = all_names().map(variable).chain([SECRET_VARIABLE.into(), ADMIN_SECRET_VARIABLE.into()]);
+                let known = all_names().map(variable).chain(self.secret_variables().map(|(name, _)| name.into()));
                 self.warnings.extend(suggestion(name, known, 0.85).map(|it| format!("{name} is not a setting{it}")));
                 continue;
             };
@@ -110,6 +112,15 @@ impl Given {
             self.variables.insert(setting.name, text.into());
         }
         Ok(())
+    }
+
+    /// Return the name and the value of each variable that holds a secret.
+    pub fn secret_variables(&self) -> [(&'static str, &[u8]); 3] {
+        [
+            (SECRET_VARIABLE, &self.secret),
+            (ADMIN_SECRET_VARIABLE, &self.admin_secret),
+            (CLUSTER_SECRET_VARIABLE, &self.cluster_secret),
+        ]
     }
 
     /// Return a setting's text, and where it comes from: `flag`, `env` or `default`.
@@ -152,6 +163,10 @@ impl Given {
 
     pub fn addresses(&self, name: &str) -> Result<Vec<Address>, String> {
         self.parsed(name, Kind::addresses)
+    }
+
+    pub fn nodes(&self) -> Result<Vec<(Address, Address)>, String> {
+        self.parsed("cluster", |_, text| values::nodes(text))
     }
 
     pub fn path(&self, name: &str) -> Result<Option<PathBuf>, String> {

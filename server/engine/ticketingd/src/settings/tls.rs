@@ -3,6 +3,7 @@
 mod algorithms;
 pub mod certificate;
 pub mod clients;
+mod peers;
 pub mod pem;
 mod rules;
 
@@ -10,18 +11,33 @@ use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 use std::sync::Arc;
 
+use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, NamedGroup, ServerConfig};
+use rustls::{CertificateError, ClientConfig, NamedGroup, ServerConfig};
 
 use self::algorithms::Key;
-use self::certificate::Certificate;
+use self::certificate::{Certificate, Role};
 use self::clients::Clients;
+pub use self::peers::explain_peer;
+use self::peers::Dialed;
+
+/// The prefix of the settings for connections between nodes.
+pub const PEER: &str = "peer-";
+
+/// Return the end of the name of the setting for the CA file.
+pub fn ca_part(prefix: &str) -> &'static str {
+    if prefix == PEER {
+        "ca"
+    } else {
+        "client-ca"
+    }
+}
 
 #[derive(Clone)]
 pub struct TlsFiles {
-    /// The start of the settings' names: empty for the clients' port, and `admin-` for the admin port.
+    /// The start of the settings' names: empty for the clients' port, `admin-` or `peer-`.
     pub prefix: &'static str,
     pub cert: PathBuf,
     pub key: PathBuf,
@@ -52,8 +68,11 @@ impl Configs {
     }
 }
 
+#[derive(Clone)]
 pub struct Tls {
     pub configs: Arc<Configs>,
+    /// For connections to other nodes. Only the files of `--peer-tls-*` give one.
+    pub dial: Option<Arc<ClientConfig>>,
     /// When the first certificate in each file expires as Unix time, by the file's use.
     pub expiries: Vec<(&'static str, u64)>,
 }
@@ -70,12 +89,17 @@ impl TlsFiles {
         Ok(Pems {
             cert: read("cert", &self.cert)?,
             key: read("key", &self.key)?,
-            client_ca: self.client_ca.as_ref().map(|path| read("client-ca", path)).transpose()?,
+            client_ca: self.client_ca.as_ref().map(|path| read(ca_part(self.prefix), path)).transpose()?,
         })
     }
 
     pub fn load(&self, pems: &Pems) -> Result<Tls, String> {
-        let (prefix, cert_path, key_path, is_admin) = (self.prefix, &self.cert, &self.key, !self.prefix.is_empty());
+        let (prefix, cert_path, key_path, is_admin) = (self.prefix, &self.cert, &self.key, self.prefix == "admin-");
+        let (own_use, ca_use) = match prefix {
+            PEER => ("peer", "peer_ca"),
+            _ if is_admin => ("admin", "admin_client_ca"),
+            _ => ("server", "client_ca"),
+        };
         let chain = pem::certificates(&pems.cert).map_err(|why| format!("--{prefix}tls-cert: {cert_path:?} {why}"))?;
         let kind = Key::of(&chain[0]);
         if !kind.can_sign() {
@@ -87,22 +111,28 @@ impl TlsFiles {
         let key = pem::key(&pems.key).map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why}"))?;
         let key = algorithms::load_key(&provider, key, &chain[0])
             .map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why} {cert_path:?}"))?;
-        let mut expiries = Vec::from_iter(earliest_expiry(if is_admin { "admin" } else { "server" }, &chain));
-        let mut verifier = WebPkiClientVerifier::no_client_auth();
+        let mut expiries = Vec::from_iter(earliest_expiry(own_use, &chain));
+        let (mut verifier, mut dialed) = (WebPkiClientVerifier::no_client_auth(), None);
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {
-            let trusted = pem::certificates(pem).map_err(|why| format!("--{prefix}tls-client-ca: {path:?} {why}"))?;
+            let flag = format!("--{prefix}tls-{}", ca_part(prefix));
+            let parse = || pem::certificates(pem).map_err(|why| format!("{flag}: {path:?} {why}"));
+            let (trusted, algorithms) = (parse()?, provider.signature_verification_algorithms);
             if pem::has_revocation_list(pem) {
                 _ = self.warnings.send(format!(
-                    "--{prefix}tls-client-ca: {path:?} contains a revocation list, which the server ignores, so revoked \
-                     certificates still work; to lock one out, remove its authority from the file"
+                    "{flag}: {path:?} contains a revocation list, which the server ignores, so revoked certificates \
+                     still work; to lock one out, remove its authority from the file"
                 ));
             }
-            expiries.extend(earliest_expiry(if is_admin { "admin_client_ca" } else { "client_ca" }, &trusted));
-            verifier = Arc::new(Clients::new(trusted, provider.signature_verification_algorithms));
+            expiries.extend(earliest_expiry(ca_use, &trusted));
+            verifier = Arc::new(Clients::new(trusted, algorithms));
+            if prefix == PEER {
+                dialed = Some(Dialed(Clients::in_role(parse()?, algorithms, Role::Server)));
+            }
         }
         // `with_single_cert` would refuse certificates that only the clients have to understand.
         let own = CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key);
         let own = Arc::new(SingleCertAndKey::from(own));
+        let dial = dialed.map(|dialed| dial_config(provider.clone(), dialed, own.clone())).transpose()?;
         let config = |provider: CryptoProvider| -> Result<_, String> {
             let mut config = ServerConfig::builder_with_provider(provider.into())
                 .with_safe_default_protocol_versions()
@@ -120,8 +150,23 @@ impl TlsFiles {
         };
         let mut usual = provider.clone();
         usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-        Ok(Tls { configs: Arc::new(Configs { usual: config(usual)?, with_p384: config(provider)? }), expiries })
+        Ok(Tls { configs: Arc::new(Configs { usual: config(usual)?, with_p384: config(provider)? }), dial, expiries })
     }
+}
+
+fn dial_config(
+    provider: CryptoProvider,
+    verifier: Dialed,
+    own: Arc<SingleCertAndKey>,
+) -> Result<Arc<ClientConfig>, String> {
+    let mut config = ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| format!("TLS can't be set up: {error}"))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_client_cert_resolver(own);
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
 }
 
 fn earliest_expiry(usage: &'static str, certificates: &[Certificate]) -> Option<(&'static str, u64)> {

@@ -23,6 +23,9 @@ impl Kind {
             Kind::ClientAddresses => "addresses as host:port, [v6]:port or unix:/path".into(),
             Kind::HttpAddresses => "off, or addresses as host:port or [v6]:port".into(),
             Kind::AdminAddresses => "off, or addresses as host:port, [v6]:port or unix:/path".into(),
+            Kind::PeerAddresses => "addresses as host:port or [v6]:port".into(),
+            Kind::OneAddress => "one address as host:port or [v6]:port".into(),
+            Kind::Nodes => "3 or 5 nodes as peer_host:port/client_host:port".into(),
             Kind::File => "the path of a file".into(),
             Kind::Directory => "the path of a directory".into(),
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
@@ -53,17 +56,35 @@ impl Kind {
 
     pub fn addresses(self, text: &str) -> Option<Vec<Address>> {
         let mut found = Vec::new();
-        if self != Kind::ClientAddresses && text == "off" {
-            return Some(found);
+        match self {
+            Kind::HttpAddresses | Kind::AdminAddresses if text == "off" => return Some(found),
+            Kind::OneAddress => return Some(vec![Address::parse_remote(text).filter(|_| !text.contains(','))?]),
+            _ => {}
         }
+        let may_be_unix = matches!(self, Kind::ClientAddresses | Kind::AdminAddresses);
         for part in text.split(',') {
-            let address = Address::parse(part.trim()).filter(|it| self != Kind::HttpAddresses || !it.is_unix())?;
+            let address = Address::parse(part.trim()).filter(|it| may_be_unix || !it.is_unix())?;
             if !found.contains(&address) {
                 found.push(address);
             }
         }
         Some(found)
     }
+
+    /// Whether a repeated flag adds to the value.
+    pub fn is_list(self) -> bool {
+        use Kind::*;
+        matches!(self, ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes)
+    }
+}
+
+/// Return each node's address for other nodes and for clients.
+pub fn nodes(text: &str) -> Option<Vec<(Address, Address)>> {
+    let node = |part: &str| {
+        let (peer, client) = part.trim().split_once('/')?;
+        Address::parse_remote(peer).zip(Address::parse_remote(client))
+    };
+    text.split(',').map(node).collect()
 }
 
 fn digits(text: &str) -> Option<u64> {
@@ -147,6 +168,11 @@ impl Address {
             None => host,
         };
         Some(Address::Tcp(host.into(), digits(port)?.try_into().ok()?))
+    }
+
+    /// Parse an address that others can connect to: no Unix socket, wildcard or port 0.
+    fn parse_remote(text: &str) -> Option<Self> {
+        Address::parse(text).filter(|it| matches!(it, Address::Tcp(_, 1..)) && it.reachable() == *it)
     }
 
     pub fn is_unix(&self) -> bool {

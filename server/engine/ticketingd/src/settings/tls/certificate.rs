@@ -18,8 +18,31 @@ pub const PURPOSES: &str = "2.5.29.37";
 pub const INHIBIT_ANY_POLICY: &str = "2.5.29.54";
 pub const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 pub const CLIENT_AUTH: &str = "1.3.6.1.5.5.7.3.2";
+pub const SERVER_AUTH: &str = "1.3.6.1.5.5.7.3.1";
 const ANY_PURPOSE: &str = "2.5.29.37.0";
 pub const COMMON_NAME: &str = "2.5.4.3";
+/// The tags of alternative names.
+pub const EMAIL_NAME: u32 = 1;
+pub const DNS_NAME: u32 = 2;
+pub const IP_ADDRESS: u32 = 7;
+
+/// The side of a connection that presents a certificate.
+#[derive(Clone, Copy, Debug)]
+pub enum Role {
+    Client,
+    Server,
+}
+
+impl Role {
+    /// Return the identifier and the name of the extended key usage.
+    pub fn purpose(self) -> (&'static str, &'static str) {
+        [(CLIENT_AUTH, "clientAuth"), (SERVER_AUTH, "serverAuth")][self as usize]
+    }
+
+    pub fn plural(self) -> &'static str {
+        ["clients", "servers"][self as usize]
+    }
+}
 
 #[derive(Debug)]
 pub struct Extension {
@@ -88,8 +111,8 @@ pub struct Certificate {
     pub signature_algorithm: Vec<u8>,
     pub signature: Vec<u8>,
     pub extensions: Vec<Extension>,
-    /// Whether OpenSSL's trust settings accept or reject it for clients, if they say either.
-    pub is_trusted: Option<bool>,
+    /// The answers of `is_trusted`, by role.
+    trust: [Option<bool>; 2],
 }
 
 impl Certificate {
@@ -117,7 +140,7 @@ impl Certificate {
             signature_algorithm: algorithm.value().into(),
             signature: signature.value().get(1..)?.into(),
             extensions: extensions.into_iter().map(extension).collect::<Option<_>>()?,
-            is_trusted: None,
+            trust: [None; 2],
         })
     }
 
@@ -126,15 +149,21 @@ impl Certificate {
     pub fn parse_trusted(der: &[u8]) -> Option<Self> {
         let (_, rest) = AnyRef::from_der_partial(der).ok()?;
         let settings = if rest.is_empty() { Vec::new() } else { sequence(rest)? };
-        let has_clients = |list: &[u8]| {
-            Some(elements(list)?.into_iter().any(|purpose| matches!(&*oid(purpose), CLIENT_AUTH | ANY_PURPOSE)))
+        let is_trusted = |wanted| {
+            let has = |list| Some(elements(list)?.into_iter().any(|it| [wanted, ANY_PURPOSE].contains(&&*oid(it))));
+            Some(match (settings.iter().find(|it| it.tag() == Tag::Sequence), tagged(&settings, 0)) {
+                (_, Some(rejected)) if has(rejected)? => Some(false),
+                (Some(accepted), _) => Some(has(accepted.value())?),
+                (None, _) => None,
+            })
         };
-        let is_trusted = match (settings.iter().find(|it| it.tag() == Tag::Sequence), tagged(&settings, 0)) {
-            (_, Some(rejected)) if has_clients(rejected)? => Some(false),
-            (Some(accepted), _) => Some(has_clients(accepted.value())?),
-            (None, _) => None,
-        };
-        Some(Certificate { is_trusted, ..Self::parse(&der[..der.len() - rest.len()])? })
+        let trust = [is_trusted(CLIENT_AUTH)?, is_trusted(SERVER_AUTH)?];
+        Some(Certificate { trust, ..Self::parse(&der[..der.len() - rest.len()])? })
+    }
+
+    /// Return whether OpenSSL's trust settings accept or reject it for a role, if they say either.
+    pub fn is_trusted(&self, role: Role) -> Option<bool> {
+        self.trust[role as usize]
     }
 
     /// Return the bytes that the signature covers.

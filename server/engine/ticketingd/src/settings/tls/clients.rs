@@ -1,5 +1,6 @@
 //! Decides which client certificates to admit. webpki finds and verifies the path to a certificate of
 //! the CA file, but trusts that certificate blindly. The rest follows OpenSSL, which the reference uses.
+//! A node that dials another applies the same rules to that node's certificate.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::algorithms::{self, Key};
 use super::certificate::{
-    Certificate, INHIBIT_ANY_POLICY, NAME_CONSTRAINTS, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS,
+    Certificate, Role, INHIBIT_ANY_POLICY, NAME_CONSTRAINTS, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS,
 };
 use super::rules;
 
@@ -35,7 +36,7 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
-fn refusal(why: String) -> Error {
+pub(super) fn refusal(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(Refusal(why)))).into()
 }
 
@@ -47,6 +48,7 @@ pub struct Clients {
     issuers: Vec<Vec<Result<usize, String>>>,
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
+    role: Role,
 }
 
 /// What a client has sent, and when.
@@ -61,8 +63,12 @@ struct Attempt<'a> {
 
 impl Clients {
     pub fn new(trusted: Vec<Certificate>, algorithms: WebPkiSupportedAlgorithms) -> Self {
+        Clients::in_role(trusted, algorithms, Role::Client)
+    }
+
+    pub(super) fn in_role(trusted: Vec<Certificate>, algorithms: WebPkiSupportedAlgorithms, role: Role) -> Self {
         let issuers_of = |ca: &Certificate| {
-            let named = trusted.iter().enumerate().filter(|(_, it)| !is_root(ca) && ca.names_as_issuer(it));
+            let named = trusted.iter().enumerate().filter(|(_, it)| !is_root(ca, role) && ca.names_as_issuer(it));
             named.map(|(at, issuer)| algorithms::check_link(algorithms.all, ca, issuer).map(|()| at)).collect()
         };
         Clients {
@@ -70,10 +76,18 @@ impl Clients {
             hints: trusted.iter().map(|ca| DistinguishedName::in_sequence(&ca.subject.der)).collect(),
             trusted,
             algorithms,
+            role,
         }
     }
 
-    fn verify(&self, client: &Certificate, sent: &[CertificateDer], now: UnixTime) -> Result<(), Error> {
+    fn usage(&self) -> KeyUsage {
+        match self.role {
+            Role::Client => KeyUsage::client_auth(),
+            Role::Server => KeyUsage::server_auth(),
+        }
+    }
+
+    pub(super) fn verify(&self, client: &Certificate, sent: &[CertificateDer], now: UnixTime) -> Result<(), Error> {
         let time = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
         if now.as_secs() < client.not_before {
             return Err(CertificateError::NotValidYetContext { time: now, not_before: time(client.not_before) }.into());
@@ -88,9 +102,9 @@ impl Clients {
             let listed = self.trusted.iter().find(|it| it.der == client.der).ok_or_else(|| {
                 format!("the certificate {name} is self-signed or has its CA's name, and is not in --tls-client-ca")
             });
-            return listed.and_then(rules::check_client).map_err(refusal);
+            return listed.and_then(|it| rules::check_own(it, self.role)).map_err(refusal);
         }
-        rules::check_client(client).map_err(refusal)?;
+        rules::check_own(client, self.role).map_err(refusal)?;
         let parsed = Vec::from_iter(sent.iter().filter_map(|it| Certificate::parse(it)));
         let diagnose = |error| self.diagnose(error, client, &parsed);
         let leaf = EndEntityCert::try_from(&client.der).map_err(diagnose)?;
@@ -104,8 +118,7 @@ impl Clients {
                 webpki::Error::UnknownIssuer
             })
         };
-        let usage = KeyUsage::client_auth();
-        match leaf.verify_for_usage(self.algorithms.all, &anchors, sent, now, usage, None, Some(&check)) {
+        match leaf.verify_for_usage(self.algorithms.all, &anchors, sent, now, self.usage(), None, Some(&check)) {
             Ok(_) => Ok(()),
             Err(error) => Err(first_reason.into_inner().map_or_else(|| diagnose(error), refusal)),
         }
@@ -140,14 +153,13 @@ impl Clients {
             if self.trusted.iter().filter(is_twin).any(|it| chain[chain.len() - 1].names_as_issuer(it)) {
                 return Err(format!("the CA {} in --tls-client-ca can't be used", ca.name()));
             }
-            check_issuer(&chain, ca, false, attempt.now)?;
+            check_issuer(&chain, ca, self.role, false, attempt.now)?;
             chain.push(ca);
         }
         let ders = Vec::from_iter(sent.iter().map(|it| it.der.clone()));
         let check_names = |ca: &Certificate| {
             let name_constraints = ca.extension(NAME_CONSTRAINTS).map(Into::into);
-            let (anchors, usage) =
-                ([TrustAnchor { name_constraints, ..path.anchor().clone() }], KeyUsage::client_auth());
+            let (anchors, usage) = ([TrustAnchor { name_constraints, ..path.anchor().clone() }], self.usage());
             match attempt.leaf.verify_for_usage(self.algorithms.all, &anchors, &ders, attempt.now, usage, None, None) {
                 Ok(_) => Ok(()),
                 Err(_) => Err(format!("the name constraints of the CA {} are not met", ca.name())),
@@ -165,8 +177,8 @@ impl Clients {
         check_names: &dyn Fn(&Certificate) -> Result<(), String>,
     ) -> Result<(), String> {
         let ca = &self.trusted[at];
-        check_issuer(chain, ca, is_root(ca), now)?;
-        if is_root(ca) {
+        check_issuer(chain, ca, self.role, is_root(ca, self.role), now)?;
+        if is_root(ca, self.role) {
             return Ok(());
         }
         let chain = [chain, &[ca]].concat();
@@ -205,7 +217,9 @@ impl Clients {
             EndEntityUsedAsCa => format!("the certificate {name} has a signer that is not a CA"),
             PathLenConstraintViolated => format!("the chain of {name} exceeds the path length of a CA"),
             NameConstraintViolation => format!("the name constraints of a CA don't allow {name}, or are unsupported"),
-            RequiredEkuNotFoundContext(_) => format!("a CA of {name} has an extended key usage without clientAuth"),
+            RequiredEkuNotFoundContext(_) => {
+                format!("a CA of {name} has an extended key usage without {}", self.role.purpose().1)
+            }
             _ => match self.unsupported(client, sent) {
                 Some(why) => why,
                 None if error == InvalidSignatureForPublicKey => return CertificateError::BadSignature.into(),
@@ -230,8 +244,8 @@ impl Clients {
                 None => (!certificate.is_version_3).then(|| "X.509 version 1 (no extensions)".into()),
             };
             if let Some(feature) = feature {
-                let works_in_file =
-                    depth > 0 && rules::check_authority(certificate, false, 0, certificate.not_after).is_ok();
+                let works_in_file = depth > 0
+                    && rules::check_authority(certificate, self.role, false, 0, certificate.not_after).is_ok();
                 let (name, advice) = (certificate.name(), if works_in_file { ADD_TO_FILE } else { "" });
                 return Some(format!("the certificate {name} has {feature}, which ticketingd doesn't support{advice}"));
             }
@@ -248,8 +262,8 @@ impl Clients {
     }
 }
 
-fn is_root(ca: &Certificate) -> bool {
-    ca.is_self_signed() || ca.is_trusted == Some(true)
+fn is_root(ca: &Certificate, role: Role) -> bool {
+    ca.is_self_signed() || ca.is_trusted(role) == Some(true)
 }
 
 /// Return why webpki misses a certificate's issuer among those that the client sent, if that is so.
@@ -266,17 +280,23 @@ fn other_encoding(certificate: &Certificate, sent: &[Certificate]) -> Option<Str
 }
 
 /// Check a CA as the next link of a chain, which starts with the client.
-fn check_issuer(chain: &[&Certificate], ca: &Certificate, is_root: bool, now: UnixTime) -> Result<(), String> {
+fn check_issuer(
+    chain: &[&Certificate],
+    ca: &Certificate,
+    role: Role,
+    is_root: bool,
+    now: UnixTime,
+) -> Result<(), String> {
     let last = chain[chain.len() - 1];
     if !last.names_as_issuer(ca) {
         return Err(format!("the authority key identifier of {} doesn't match the CA {}", last.name(), ca.name()));
     }
     let below = chain[1..].iter().filter(|it| !it.subject.matches(&it.issuer)).count();
-    rules::check_authority(ca, is_root, below, now.as_secs())?;
+    rules::check_authority(ca, role, is_root, below, now.as_secs())?;
     rules::check_subject(chain[0], ca)
 }
 
-fn parse(der: &[u8]) -> Result<Certificate, Error> {
+pub(super) fn parse(der: &[u8]) -> Result<Certificate, Error> {
     Certificate::parse(der).ok_or(CertificateError::BadEncoding.into())
 }
 

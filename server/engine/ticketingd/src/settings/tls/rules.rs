@@ -9,13 +9,13 @@ use super::certificate::*;
 type Checked = Result<(), String>;
 
 const DIGITAL_SIGNATURE: u8 = 0x80;
+const KEY_ENCIPHERMENT: u8 = 0x20;
 const KEY_AGREEMENT: u8 = 0x08;
 const KEY_CERT_SIGN: u8 = 0x04;
 const NETSCAPE_CLIENT: u8 = 0x80;
+const NETSCAPE_SERVER: u8 = 0x40;
 const NETSCAPE_CA: u8 = 0x04;
 const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
-const EMAIL_NAME: u32 = 1;
-const DNS_NAME: u32 = 2;
 
 /// The extensions that webpki allows to be critical.
 pub const KNOWN_TO_WEBPKI: [&str; 6] =
@@ -24,20 +24,24 @@ pub const KNOWN_TO_WEBPKI: [&str; 6] =
 const KNOWN_TO_OPENSSL: [&str; 6] =
     [POLICIES, POLICY_MAPPINGS, POLICY_CONSTRAINTS, INHIBIT_ANY_POLICY, "1.3.6.1.5.5.7.48.1.5", NETSCAPE_TYPE];
 
-/// Check the client's own certificate, except for its validity period.
-pub fn check_client(client: &Certificate) -> Checked {
-    let problem = if client.has_bit(KEY_USAGE, DIGITAL_SIGNATURE | KEY_AGREEMENT) == Some(false) {
-        Some("has a key usage without digitalSignature".into())
-    } else if client.has_bit(NETSCAPE_TYPE, NETSCAPE_CLIENT) == Some(false) {
-        Some("has a Netscape certificate type that excludes clients".into())
-    } else {
-        common_problem(client)
+/// Check the other side's own certificate, except for its validity period.
+pub fn check_own(own: &Certificate, role: Role) -> Checked {
+    let (usages, netscape_type) = match role {
+        Role::Client => (DIGITAL_SIGNATURE | KEY_AGREEMENT, NETSCAPE_CLIENT),
+        Role::Server => (DIGITAL_SIGNATURE | KEY_AGREEMENT | KEY_ENCIPHERMENT, NETSCAPE_SERVER),
     };
-    problem.map_or(Ok(()), |problem| Err(format!("the certificate {} {problem}", client.name())))
+    let problem = if own.has_bit(KEY_USAGE, usages) == Some(false) {
+        Some("has a key usage without digitalSignature".into())
+    } else if own.has_bit(NETSCAPE_TYPE, netscape_type) == Some(false) {
+        Some(format!("has a Netscape certificate type that excludes {}", role.plural()))
+    } else {
+        common_problem(own, role)
+    };
+    problem.map_or(Ok(()), |problem| Err(format!("the certificate {} {problem}", own.name())))
 }
 
 /// Check a CA that has `below` other CAs between itself and the client.
-pub fn check_authority(ca: &Certificate, is_root: bool, below: usize, now: u64) -> Checked {
+pub fn check_authority(ca: &Certificate, role: Role, is_root: bool, below: usize, now: u64) -> Checked {
     let constraints = ca.list(BASIC_CONSTRAINTS);
     let field = |tag| constraints.iter().flatten().find(|it| it.tag() == tag);
     let is_ca = match constraints {
@@ -60,7 +64,7 @@ pub fn check_authority(ca: &Certificate, is_root: bool, below: usize, now: u64) 
         format!("expired at {}", date(ca.not_after))
     } else if let Some(most) = path_length.filter(|&most| below > most) {
         format!("has a path length of {most}, but the number of CAs below it is {below}")
-    } else if let Some(problem) = common_problem(ca) {
+    } else if let Some(problem) = common_problem(ca, role) {
         problem
     } else {
         return Ok(());
@@ -68,15 +72,16 @@ pub fn check_authority(ca: &Certificate, is_root: bool, below: usize, now: u64) 
     Err(format!("the {} {} {problem}", if is_ca { "CA" } else { "signer" }, ca.name()))
 }
 
-fn common_problem(certificate: &Certificate) -> Option<String> {
+fn common_problem(certificate: &Certificate, role: Role) -> Option<String> {
     let is_known = |id: &str| KNOWN_TO_WEBPKI.contains(&id) || KNOWN_TO_OPENSSL.contains(&id);
     if let Some(unknown) = certificate.extensions.iter().find(|it| it.is_critical && !is_known(&it.id)) {
         return Some(format!("has the unknown critical extension {}", unknown.id));
     }
-    match (certificate.is_trusted, certificate.list(PURPOSES)) {
-        (Some(false), _) => Some("has trust settings that exclude clients".into()),
-        (None, Some(purposes)) if !purposes.iter().any(|&it| oid(it) == CLIENT_AUTH) => {
-            Some("has an extended key usage without clientAuth".into())
+    let (purpose, purpose_name) = role.purpose();
+    match (certificate.is_trusted(role), certificate.list(PURPOSES)) {
+        (Some(false), _) => Some(format!("has trust settings that exclude {}", role.plural())),
+        (None, Some(purposes)) if !purposes.iter().any(|&it| oid(it) == purpose) => {
+            Some(format!("has an extended key usage without {purpose_name}"))
         }
         _ => None,
     }

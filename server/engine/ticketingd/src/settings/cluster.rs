@@ -1,0 +1,123 @@
+//! The settings of a node of a cluster.
+
+use std::path::PathBuf;
+use std::sync::mpsc::Sender;
+
+use ticketing_node::dispatcher::Secret;
+
+use super::sources::{Given, CLUSTER_SECRET_VARIABLE};
+use super::tls::TlsFiles;
+use super::values::Address;
+use super::{load_secrets, public_file, secrets, tls_files};
+
+const ONLY_IN_CLUSTERS: [&str; 7] =
+    ["slot", "peer-listen", "advertise", "cluster-secret-file", "peer-tls-cert", "peer-tls-key", "peer-tls-ca"];
+const EXAMPLE: &str = "\n  a value is written like n0:5227/n0:5225,n1:5227/n1:5225,n2:5227/n2:5225";
+
+#[derive(Clone)]
+pub struct ClusterSettings {
+    pub slot: u8,
+    /// Each slot's address for other nodes.
+    pub peers: Vec<Address>,
+    /// Each slot's address for clients. This node's own is that of `--advertise`, if that is set.
+    pub clients: Vec<Address>,
+    pub peer_listen: Vec<Address>,
+    pub secret_file: Option<PathBuf>,
+    /// This node proves the first secret, and accepts all. A cluster on one machine may have none.
+    pub secrets: Vec<Secret>,
+    pub tls: Option<TlsFiles>,
+}
+
+impl ClusterSettings {
+    /// Return None if the server isn't part of a cluster.
+    pub fn load(given: &Given, tls_warnings: Sender<String>) -> Result<Option<Self>, String> {
+        if !given.has("cluster") {
+            let Some(name) = ONLY_IN_CLUSTERS.into_iter().find(|name| given.has(name)) else { return Ok(None) };
+            let (called, (text, _)) = (given.called(name), given.text(name));
+            return Err(format!(
+                "{called} has no effect without --cluster (got {text:?}); set --cluster too, or remove it"
+            ));
+        }
+        let (peers, mut clients): (Vec<_>, Vec<_>) = nodes(given)?.into_iter().unzip();
+        let slot = slot(given, peers.len())?;
+        if !given.has("data-dir") {
+            let called = given.called("cluster");
+            return Err(format!("{called} also needs --data-dir, because a node must remember what it has promised"));
+        }
+        if given.has("advertise") {
+            clients[slot] = given.addresses("advertise")?.remove(0);
+        }
+        let settings = ClusterSettings {
+            slot: slot as u8,
+            peer_listen: match given.has("peer-listen") {
+                true => given.addresses("peer-listen")?,
+                false => vec![peers[slot].clone()],
+            },
+            peers,
+            clients,
+            secret_file: given.path("cluster-secret-file")?,
+            secrets: load_secrets(given, "cluster-secret-file", CLUSTER_SECRET_VARIABLE, &given.cluster_secret)?,
+            tls: tls_files(given, "peer-", tls_warnings)?,
+        };
+        settings.check_reachable(given)?;
+        Ok(Some(settings))
+    }
+
+    fn check_reachable(&self, given: &Given) -> Result<(), String> {
+        match self.peers.iter().chain(&self.peer_listen).find(|address| !address.is_local()) {
+            Some(exposed) if self.secrets.is_empty() => Err(format!(
+                "{} needs a secret that all nodes share (--cluster-secret-file or {CLUSTER_SECRET_VARIABLE}), because \
+                 other machines may reach the peer address {exposed} and could pretend to be a node; `ticketingd \
+                 secret` prints one",
+                given.called("cluster")
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Return the default of `--listen`: this node's second address in `--cluster`.
+    pub fn default_listen(&self, given: &Given) -> Result<Vec<Address>, String> {
+        Ok(vec![given.nodes()?.swap_remove(self.slot.into()).1])
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        let weak = secrets::weak(&self.secrets).into_iter().map(|warning| format!("cluster secrets: {warning}"));
+        let is_plain = self.tls.is_none() && !self.peers.iter().all(Address::is_local);
+        let plain = "the nodes' connections to each other are not encrypted, because there is no --peer-tls-cert";
+        weak.chain(public_file(&self.secret_file)).chain(is_plain.then(|| plain.into())).collect()
+    }
+}
+
+/// Return each node's address for other nodes and for clients.
+fn nodes(given: &Given) -> Result<Vec<(Address, Address)>, String> {
+    let (nodes, called, (text, _)) = (given.nodes()?, given.called("cluster"), given.text("cluster"));
+    let count = nodes.len();
+    if count != 3 && count != 5 {
+        let why = if count < 5 { "; 2 or 4 nodes don't survive more failures than 1 or 3" } else { "" };
+        return Err(format!("{called} must have 3 or 5 nodes (got {count} in {text:?}){why}{EXAMPLE}"));
+    }
+    let all = Vec::from_iter(nodes.iter().flat_map(|(peer, client)| [peer, client]));
+    let usage = |at: usize| format!("slot {} for {}", at / 2, ["peers", "clients"][at % 2]);
+    for (at, address) in all.iter().enumerate() {
+        if let Some(first) = all[..at].iter().position(|earlier| earlier == address) {
+            let (wanted, first, second) = (all.len(), usage(first), usage(at));
+            return Err(format!(
+                "{called} must have {wanted} different addresses, but {address} is the one of {first} and of {second} \
+                 (got {text:?}){EXAMPLE}"
+            ));
+        }
+    }
+    Ok(nodes)
+}
+
+fn slot(given: &Given, slots: usize) -> Result<usize, String> {
+    let (last, called) = (slots - 1, given.called("slot"));
+    if !given.has("slot") {
+        let called = given.called("cluster");
+        return Err(format!("{called} also needs --slot, this node's position in it, from 0 to {last}"));
+    }
+    match given.number("slot")? as usize {
+        slot if slot < slots => Ok(slot),
+        slot => Err(format!("{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})")),
+    }
+}
