@@ -32,6 +32,7 @@ pub enum Value {
     Plain(String),
     Text(Vec<u8>),
     List(Vec<Vec<u8>>),
+    Null,
 }
 
 impl Value {
@@ -55,6 +56,7 @@ impl Value {
         let quoted = |text: &Vec<u8>| format!("\"{}\"", json_word(text));
         match self {
             Value::Plain(text) => text.clone(),
+            Value::Null => "null".into(),
             Value::Text(text) => quoted(text),
             Value::List(items) => format!("[{}]", items.iter().map(quoted).collect::<Vec<_>>().join(", ")),
         }
@@ -63,6 +65,7 @@ impl Value {
     fn as_text(&self) -> String {
         let shown = match self {
             Value::Plain(text) => text.clone(),
+            Value::Null => String::new(),
             Value::Text(text) => field_text(text),
             Value::List(items) => {
                 items.iter().map(|item| field_text(item).replace(',', "\\x2c")).collect::<Vec<_>>().join(",")

@@ -10,6 +10,7 @@ pub mod entries;
 pub mod founding;
 mod leadership;
 pub mod membership;
+pub mod no_leader;
 pub mod node;
 mod proposals;
 pub mod readiness;

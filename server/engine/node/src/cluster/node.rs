@@ -273,6 +273,10 @@ impl<S> ClusterNode<S> {
         &self.raft
     }
 
+    pub fn members(&self) -> &Membership {
+        &self.members
+    }
+
     pub fn replica(&self) -> &Replica {
         &self.serving.mode.replica
     }

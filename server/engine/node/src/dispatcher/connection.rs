@@ -87,6 +87,11 @@ pub struct Connection<S> {
 }
 
 impl<S> Connection<S> {
+    /// Whether a node has welcomed this client as its leader. It is false in memory mode.
+    pub fn is_served_by_node(&self) -> bool {
+        self.served.serves
+    }
+
     /// Return the socket and the bytes to send on it.
     pub fn output(&mut self) -> (&mut S, &[u8]) {
         (&mut self.socket, &self.out[self.sent..])
