@@ -20,19 +20,27 @@ from tools.environments import ROOT
 REFUSED = {
     "listen-v3": "for clients of protocol version 3, use ticketing-server. A cluster with such"
     " clients must keep all nodes on ticketing-server, because any node can become the leader",
-    "http-host": "for /status, use ticketing-server",
-    "http-token-file": "for /status, use ticketing-server",
     "loop": "it has only one event loop, so remove the setting, or use ticketing-server",
     "engine": "it has only the compiled lock table, so remove the setting, or use ticketing-server",
 }
 """The settings that only `ticketing-server` has, and what to do. ticketingd has all the others."""
 
 REWORDED = {
-    "http-listen": (", probes and the console", " and probes"),
-    "admin-listen": (" (gRPC)", ""),
+    "http-listen": (" and the console", " and /status"),
+    "http-host": (
+        " and the console; localhost, this machine's name and IP addresses are always accepted",
+        "; localhost, this machine's name and IP addresses are always accepted; in memory mode,"
+        " /status is off unless you set this or --http-token-file",
+    ),
+    "http-token-file": (
+        " and the console; without it, only requests from this machine are answered",
+        "; without it, only requests from this machine are answered; in memory mode, /status is"
+        " off unless you set this or --http-host",
+    ),
+    "admin-listen": (" (gRPC)", " (the Connect protocol, not gRPC)"),
     "admin-secret-file": (" and for actions in the console", ""),
 }
-"""The parts of descriptions that mention something refused, and their replacements."""
+"""The parts of descriptions that mention something that ticketingd lacks, and their replacements."""
 
 _KINDS: dict[object, str] = {
     values.parse_listen: "ClientAddresses",
@@ -41,6 +49,7 @@ _KINDS: dict[object, str] = {
     values.parse_peer_listen: "PeerAddresses",
     values.parse_advertise: "OneAddress",
     values.parse_cluster: "Nodes",
+    values.parse_host_names: "HostNames",
     values.parse_path: "File",
 }
 _TEMPLATE = """\
@@ -64,6 +73,7 @@ pub enum Kind {
     /// An address that others connect to.
     OneAddress,
     Nodes,
+    HostNames,
     File,
     Directory,
     Count(u64, u64),

@@ -17,8 +17,8 @@ use crate::banner::{announce, joined};
 use crate::driver::core::Core;
 use crate::driver::{memory, open_node, system, threads, Server};
 use crate::settings::sources::Given;
-use crate::settings::table::SETTINGS;
-use crate::settings::values::Address;
+use crate::settings::table::{Setting, SETTINGS};
+use crate::settings::values::{show_duration, Address};
 use crate::settings::{self, Settings};
 use crate::{certificates, VERSION};
 
@@ -34,7 +34,8 @@ usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
 Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
-in memory. With --data-dir, they survive a restart. For a cluster or the console, use ticketing-server.
+in memory. With --data-dir, they survive a restart. With --cluster, --slot and --data-dir, it is a node
+of a cluster. For the console, gRPC or clients of protocol version 3, use ticketing-server.
 
   --check           test whether the server would start, then exit
   --print-settings  print every setting, its value and where the value comes from, then exit
@@ -188,12 +189,20 @@ fn settings_text(given: &Given, settings: &Settings) -> String {
     let row = |name: &str, text: &str, source| {
         format!("{name:<20} {:<28} {source}", if text.is_empty() { "-" } else { text })
     };
-    let rows = SETTINGS.iter().map(|setting| match (setting.name, given.text(setting.name)) {
-        ("http-listen", (_, "default")) => row(setting.name, &joined(&settings.http_listen, ","), "default"),
-        (name, (text, source)) => match settings.memory.derived.iter().find(|(derived, _)| *derived == name) {
+    let default = |name| match (name, &settings.cluster) {
+        ("listen", _) => Some(joined(&settings.listen, ",")),
+        ("http-listen", _) => Some(joined(&settings.http_listen, ",")),
+        ("keepalive", _) => Some(show_duration(settings.limits.keepalive_s * 1000)),
+        ("peer-listen", Some(cluster)) => Some(joined(&cluster.peer_listen, ",")),
+        ("advertise", Some(cluster)) => Some(cluster.clients[usize::from(cluster.slot)].to_string()),
+        _ => None,
+    };
+    let rows = SETTINGS.iter().map(|&Setting { name, .. }| {
+        let (text, source) = given.text(name);
+        match settings.memory.derived.iter().find(|(derived, _)| *derived == name) {
             Some((_, limit)) => row(name, &limit.to_string(), "max-memory"),
-            None => row(name, text, source),
-        },
+            None => row(name, default(name).as_deref().filter(|_| !given.has(name)).unwrap_or(text), source),
+        }
     });
     let names = joined(settings.access.secrets.iter().map(|secret| &secret.name), ",");
     joined(rows.chain([row("secrets", &names, if given.secret.is_empty() { "secret-file" } else { "env" })]), "\n")
@@ -238,7 +247,9 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> R
     #[cfg(unix)]
     signal_hook::flag::register(signal_hook::consts::SIGHUP, reload.clone())?;
     let begun = Instant::now();
-    while server.core.node().is_some_and(|node| !node.has_replayed()) && begun.elapsed() < REPLAY_TIMEOUT {
+    // A node of a cluster can't replay its log until a majority is running.
+    let timeout = if settings.cluster.is_some() { Duration::ZERO } else { REPLAY_TIMEOUT };
+    while server.core.node().is_some_and(|node| !node.has_replayed()) && begun.elapsed() < timeout {
         server.turn()?;
     }
     announce(server, settings)?;

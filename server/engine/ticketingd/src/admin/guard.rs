@@ -11,14 +11,15 @@ pub struct Guard {
     /// Secrets are compared by their MACs, which takes constant time and doesn't reveal their length.
     key: hmac::Key,
     secrets: Vec<(String, hmac::Tag)>,
-    machine_name: String,
+    /// The names in lower case that are known, apart from `localhost`.
+    pub host_names: Vec<String>,
 }
 
 impl Guard {
     /// Require one of these secrets. If there are none, allow all calls.
     pub fn new(secrets: &[Secret], machine_name: &str) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
-        let mut guard = Guard { key, secrets: Vec::new(), machine_name: machine_name.to_ascii_lowercase() };
+        let mut guard = Guard { key, secrets: Vec::new(), host_names: vec![machine_name.to_ascii_lowercase()] };
         guard.replace(secrets);
         guard
     }
@@ -45,7 +46,7 @@ impl Guard {
         }
     }
 
-    /// Whether a `Host` header has `localhost`, this machine's name or an IP address.
+    /// Whether a `Host` header has `localhost`, one of `host_names` or an IP address.
     pub fn is_known_host(&self, header: &[u8]) -> bool {
         let header = String::from_utf8_lossy(header).trim().to_ascii_lowercase();
         let name = match header.rsplit_once(':') {
@@ -56,8 +57,8 @@ impl Guard {
             Some(address) => address.parse::<IpAddr>().is_ok(),
             None if name.contains(':') => false,
             None => {
-                ["localhost", &self.machine_name].contains(&name.trim_end_matches('.'))
-                    || name.parse::<IpAddr>().is_ok()
+                let mut known = self.host_names.iter().map(String::as_str).chain(["localhost"]);
+                known.any(|known| known == name.trim_end_matches('.')) || name.parse::<IpAddr>().is_ok()
             }
         }
     }

@@ -280,11 +280,11 @@ impl Admin {
 }
 
 #[cfg(unix)]
-fn machine_name() -> String {
+pub(super) fn machine_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into()
 }
 
 #[cfg(not(unix))]
-fn machine_name() -> String {
+pub(super) fn machine_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_else(|_| "localhost".into())
 }

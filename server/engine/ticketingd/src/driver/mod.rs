@@ -5,11 +5,14 @@ mod admin;
 pub mod core;
 mod disk;
 mod listener;
+mod machine;
 pub mod memory;
+mod network_watch;
 pub mod node_driver;
 mod node_watch;
 pub mod open_node;
 mod pace;
+pub mod peers;
 mod queues;
 pub mod snapshot_waiters;
 pub mod socket;
@@ -61,6 +64,8 @@ const TICK_NS: u64 = 500 * MS;
 /// The most that the time between two turns counts for in a client's timeout. The rest of a longer gap
 /// is a stall: the process was stopped, or its machine was paused.
 const GAP_NS_MAX: u64 = 1500 * MS;
+/// How long a leader that is stopping waits for another node to take over.
+const TRANSFER_NS: u64 = 1500 * MS;
 const LAG_SAMPLES: usize = 20;
 const EVENTS_MAX: usize = 1024;
 
@@ -69,6 +74,7 @@ enum Source {
     Client(u32),
     Visitor(u32),
     Caller(u32),
+    Peer(u32),
     Listener,
     /// Another thread has a result.
     Thread,
@@ -87,6 +93,7 @@ impl From<Source> for Token {
             Source::Caller(number) => (number, 2),
             Source::Listener => (0, 3),
             Source::Thread => (0, 4),
+            Source::Peer(number) => (number, 5),
         };
         Token((number as usize) << 3 | kind)
     }
@@ -99,6 +106,7 @@ impl From<Token> for Source {
             (1, number) => Source::Visitor(number),
             (2, number) => Source::Caller(number),
             (3, _) => Source::Listener,
+            (5, number) => Source::Peer(number),
             _ => Source::Thread,
         }
     }
@@ -109,6 +117,7 @@ pub struct Server<C> {
     poll: Poll,
     events: Events,
     listeners: Vec<Listener>,
+    peer_addresses: Vec<Address>,
     web: Web,
     /// None if the admin port is closed.
     admin: Option<Box<Admin>>,
@@ -153,18 +162,26 @@ impl<C: Core> Server<C> {
         let mut load = |name, files: &Option<TlsFiles>| -> Result<_, String> {
             let Some(files) = files else { return Ok(None) };
             let read = files.read()?;
-            let tls = files.load(&read)?;
+            let mut tls = files.load(&read)?;
             pems.push((name, files.clone(), read));
-            expiries.extend(tls.expiries);
-            Ok(Some(tls.configs))
+            expiries.append(&mut tls.expiries);
+            Ok(Some(tls))
         };
-        let (tls, admin_tls) = (load(watch::TLS, &settings.tls)?, load(watch::ADMIN_TLS, &settings.admin.tls)?);
+        let tls = load(watch::TLS, &settings.tls)?.map(|tls| tls.configs);
+        let admin_tls = load(watch::ADMIN_TLS, &settings.admin.tls)?.map(|tls| tls.configs);
+        let peer_tls = settings.cluster.as_ref().map_or(Ok(None), |cluster| load(watch::PEER_TLS, &cluster.tls))?;
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), Source::Thread.into())?);
         let mut core = core(waker.clone())?;
         core.dispatcher().has_input = Socket::has_input;
+        let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
+        let peer_listeners = Listener::bind_all("--peer-listen", peer_listen).map_err(Failure::Bind)?;
+        let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
+        if let Some((node, cluster)) = core.node_mut().zip(settings.cluster.as_ref()) {
+            node.start_peers(cluster, peer_listeners, peer_tls, poll.registry().try_clone()?)?;
+        }
         let mut listeners = Listener::bind_all("--listen", &settings.listen).map_err(Failure::Bind)?;
-        let mut web = Web::default();
+        let mut web = Web::new(&settings.status);
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen).map_err(Failure::Bind)?;
         web.process.expiries = expiries;
         let admin =
@@ -173,8 +190,7 @@ impl<C: Core> Server<C> {
         for listener in all_listeners(&mut listeners, &mut web, &mut admin) {
             poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
         }
-        let admin_secret_file = settings.admin.secret_file.clone().filter(|_| admin.is_some());
-        let watcher = Watcher::new(settings.access.clone(), admin_secret_file, pems);
+        let watcher = Watcher::new(settings.access.clone(), settings.door_files(), pems);
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
         let now = clock_ns();
         Ok(Server {
@@ -182,6 +198,7 @@ impl<C: Core> Server<C> {
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             listeners,
+            peer_addresses,
             web,
             admin,
             tls,
@@ -203,6 +220,10 @@ impl<C: Core> Server<C> {
         [&self.listeners, &self.web.listeners, admin].map(|all| all.iter().map(|it| it.address.clone()).collect())
     }
 
+    pub fn peer_addresses(&self) -> Vec<Address> {
+        self.peer_addresses.clone()
+    }
+
     pub fn log(&mut self) -> &mut Log {
         &mut self.core.dispatcher().log
     }
@@ -218,6 +239,19 @@ impl<C: Core> Server<C> {
 
     pub fn has_admin_calls(&self) -> bool {
         self.admin.as_ref().is_some_and(|admin| admin.has_calls())
+    }
+
+    /// If this node leads a cluster, transfer the leadership, and wait a moment for the next leader.
+    pub fn hand_over(&mut self) -> Result<(), Failure> {
+        if self.core.node_mut().is_some_and(NodeDriver::begin_hand_over) {
+            let until_ns = clock_ns() + TRANSFER_NS;
+            self.due_ns = 0;
+            while clock_ns() < until_ns && !self.core.node().is_some_and(NodeDriver::has_handed_over) {
+                self.due_ns = self.due_ns.min(until_ns);
+                self.turn()?;
+            }
+        }
+        Ok(())
     }
 
     /// Stop accepting connections, and ask all clients to leave in the next turn.
@@ -258,6 +292,9 @@ impl<C: Core> Server<C> {
         if now >= self.tick_ns {
             self.tick(now);
         }
+        if let Some(node) = self.core.node_mut() {
+            node.read_peers(&mut self.buffer);
+        }
         self.read_handshakes(now);
         let bytes = self.read_clients(SHARED_BYTES / busy.max(1), now);
         self.accept(now);
@@ -267,6 +304,9 @@ impl<C: Core> Server<C> {
             self.core.dispatcher().discount_stall(now - self.stalls_at_ns, now);
             self.web.discount_stall(now - self.stalls_at_ns);
             self.admin.iter_mut().for_each(|admin| admin.discount_stall(now - self.stalls_at_ns));
+            if let Some(peers) = self.core.node_mut().and_then(NodeDriver::peers_mut) {
+                peers.discount_stall(now - self.stalls_at_ns);
+            }
         }
         self.stalls_at_ns = now + GAP_NS_MAX;
         self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
@@ -279,7 +319,7 @@ impl<C: Core> Server<C> {
             self.write(slot, now);
         }
         self.limit_memory(now);
-        self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &self.core, now));
+        self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &mut self.core, now));
         if let Some(admin) = &mut self.admin {
             let loop_lag_ns = self.web.process.loop_lag_ns;
             self.due_ns = self.due_ns.min(admin.turn(self.poll.registry(), &mut self.core, loop_lag_ns, now));
@@ -315,6 +355,11 @@ impl<C: Core> Server<C> {
                 Source::Client(_) => {}
                 Source::Visitor(number) => self.web.on_event(number, event),
                 Source::Caller(number) => self.admin.iter_mut().for_each(|admin| admin.on_event(number, event)),
+                Source::Peer(number) => {
+                    if let Some(peers) = self.core.node_mut().and_then(NodeDriver::peers_mut) {
+                        peers.on_event(number, event);
+                    }
+                }
                 // There are few listeners, and trying one in vain is cheap.
                 Source::Listener => {
                     all_listeners(&mut self.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry)

@@ -6,6 +6,8 @@ use ticketing_node::log::{Level, Value};
 use super::core::Core;
 use super::watch::{self, Update};
 use super::{system, Server};
+use crate::settings::doors::Door;
+use crate::settings::secrets;
 
 impl<C: Core> Server<C> {
     pub(super) fn use_update(&mut self, update: Update, now: u64) {
@@ -21,14 +23,24 @@ impl<C: Core> Server<C> {
                 self.use_secrets(found.secrets, Level::Info, "reloaded", now);
             }
             Update::Narrowed(secrets) => self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now),
-            Update::AdminSecrets(secrets) => {
-                self.admin.iter_mut().for_each(|admin| admin.guard.replace(&secrets));
-                let names = vec![("names", Value::list(secrets.iter().map(|secret| &secret.name)))];
-                self.log().always(Level::Info, "reloaded", "", [what("admin"), names].concat());
+            Update::Privileged(door, secrets) => {
+                match door {
+                    Door::Admin => self.admin.iter_mut().for_each(|admin| admin.guard.replace(&secrets)),
+                    Door::Status => self.web.guard.iter_mut().for_each(|guard| guard.replace(&secrets)),
+                    Door::Peers => {}
+                }
+                for warning in secrets::weak(&secrets) {
+                    self.log().always(Level::Warning, "settings", &warning, Vec::new());
+                }
+                let mut fields = what(watch::subject(door.setting()));
+                fields
+                    .extend((door != Door::Status).then(|| ("names", Value::list(secrets.iter().map(|it| &it.name)))));
+                self.log().always(Level::Info, "reloaded", "", fields);
             }
             Update::Tls(file, tls) => {
-                match &mut self.admin {
-                    Some(admin) if file == watch::ADMIN_TLS => admin.tls = Some(tls.configs),
+                match file {
+                    watch::ADMIN_TLS => self.admin.iter_mut().for_each(|admin| admin.tls = Some(tls.configs.clone())),
+                    watch::PEER_TLS => {}
                     _ => self.tls = Some(tls.configs),
                 }
                 let expiries = &mut self.web.process.expiries;

@@ -1,4 +1,4 @@
-//! Reloads the secret, access and TLS files when they change, and keeps reporting those that fail.
+//! Reloads the secret, token, access and TLS files when they change, and keeps reporting those that fail.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,22 +7,22 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_node::SECOND;
 
 use crate::settings::access::{Access, Contents};
-use crate::settings::admin::read_secrets;
+use crate::settings::doors::Door;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
 
 /// The names of the files in metrics.
 const ACCESS_FILES: [&str; 2] = ["secret-file", "access-file"];
-const ADMIN_SECRET_FILE: &str = "admin-secret-file";
 pub const TLS: &str = "tls";
 pub const ADMIN_TLS: &str = "admin-tls";
+pub const PEER_TLS: &str = "peer-tls";
 const REPEAT_NS: u64 = 60 * SECOND;
 
 pub enum Update {
     Access(Access),
     /// One file is broken, but the other has taken access away.
     Narrowed(Vec<Secret>),
-    AdminSecrets(Vec<Secret>),
-    /// The name is `TLS` or `ADMIN_TLS`.
+    Privileged(Door, Vec<Secret>),
+    /// The name is `TLS`, `ADMIN_TLS` or `PEER_TLS`.
     Tls(&'static str, Tls),
     /// Why a file can't be loaded, or None if it can be loaded again.
     Failing(&'static str, Option<String>),
@@ -34,7 +34,9 @@ pub enum Update {
 pub fn subject(file: &str) -> &'static str {
     match file {
         TLS => "tls",
-        ADMIN_SECRET_FILE | ADMIN_TLS => "admin",
+        "admin-secret-file" | ADMIN_TLS => "admin",
+        "cluster-secret-file" | PEER_TLS => "peers",
+        "http-token-file" => "token",
         _ => "secrets",
     }
 }
@@ -65,13 +67,20 @@ impl<T: PartialEq> Watched<T> {
     }
 }
 
+/// The file with the secrets of a door.
+struct DoorFile {
+    door: Door,
+    path: PathBuf,
+    watched: Watched<Read<Vec<Secret>>>,
+}
+
 pub struct Watcher {
     /// The settings at the start, which stand in for a file that can't be read again.
     first: Access,
     in_use: Access,
     is_file: [bool; 2],
     contents: Watched<Contents>,
-    admin_secrets: Option<(PathBuf, Watched<Read<Vec<Secret>>>)>,
+    doors: Vec<DoorFile>,
     tls: Vec<(&'static str, TlsFiles, Watched<Read<Pems>>)>,
     /// For each file that can't be loaded, the reason and when to report it next.
     failing: BTreeMap<&'static str, (String, u64)>,
@@ -79,10 +88,11 @@ pub struct Watcher {
 
 impl Watcher {
     /// Watch these files, given with the contents that are in use.
-    pub fn new(access: Access, admin_secret_file: Option<PathBuf>, tls: Vec<(&'static str, TlsFiles, Pems)>) -> Self {
+    pub fn new(access: Access, doors: Vec<(Door, PathBuf)>, tls: Vec<(&'static str, TlsFiles, Pems)>) -> Self {
         // A pipe, such as the shell's `<(command)`, can be read only once.
         let is_file = [&access.secret_file, &access.access_file].map(|it| it.as_ref().is_some_and(|it| it.is_file()));
-        let admin_secret_file = admin_secret_file.filter(|path| path.is_file());
+        let doors = doors.into_iter().filter(|(_, path)| path.is_file());
+        let watched = |door| Watched::new(Ok(access.privileged[door as usize].clone()));
         let tls = tls.into_iter().filter(|(_, files, _)| files.paths().all(|path| path.is_file()));
         let mut contents = access.read_again([false; 2]);
         if let (Ok(secrets), true) = (&mut contents.0, is_file[0]) {
@@ -90,7 +100,7 @@ impl Watcher {
             secrets.iter_mut().for_each(|secret| secret.prefix = Some(Vec::new()));
         }
         Watcher {
-            admin_secrets: admin_secret_file.map(|path| (path, Watched::new(Ok(access.admin_secrets.clone())))),
+            doors: doors.map(|(door, path)| DoorFile { door, path, watched: watched(door) }).collect(),
             first: access.clone(),
             in_use: access,
             is_file,
@@ -102,8 +112,8 @@ impl Watcher {
 
     /// Return the names of the files that are watched.
     pub fn files(&self) -> impl Iterator<Item = &'static str> + '_ {
-        let all = ACCESS_FILES.into_iter().zip(self.is_file).chain([(ADMIN_SECRET_FILE, self.admin_secrets.is_some())]);
-        all.filter_map(|(file, is_watched)| is_watched.then_some(file)).chain(self.tls.iter().map(|tls| tls.0))
+        let access = ACCESS_FILES.into_iter().zip(self.is_file).filter_map(|(file, is_file)| is_file.then_some(file));
+        access.chain(self.doors.iter().map(|file| file.door.setting())).chain(self.tls.iter().map(|tls| tls.0))
     }
 
     /// Read the files, and return what the server has to do.
@@ -120,7 +130,7 @@ impl Watcher {
             }
             outcomes.extend(ACCESS_FILES.into_iter().zip(problems));
         }
-        outcomes.extend(self.poll_admin_secrets(is_asked, &mut updates));
+        outcomes.extend((0..self.doors.len()).filter_map(|at| self.poll_door(at, is_asked, &mut updates)));
         for (name, files, watched) in &mut self.tls {
             // Whether a certificate is accepted may depend on the time.
             let is_retry = self.failing.get(name).is_some_and(|&(_, due_ns)| due_ns <= now);
@@ -136,25 +146,26 @@ impl Watcher {
         reports
     }
 
-    /// Read the admin secrets. If they were loaded or refused, return the file's name and its problem.
+    /// Read a door's secrets. If they were loaded or refused, return the file's name and its problem.
     ///
     /// This file and the clients' files are refused while they share a restricted secret. A change on
     /// either side may end that, so the other side is then tried again.
-    fn poll_admin_secrets(
+    fn poll_door(
         &mut self,
+        at: usize,
         is_asked: bool,
         updates: &mut Vec<Update>,
     ) -> Option<(&'static str, Option<String>)> {
-        let (path, watched) = self.admin_secrets.as_mut()?;
-        let (access, known) = (&self.in_use, &self.in_use.admin_secrets);
-        let found = read_secrets(path).and_then(|found| {
+        let DoorFile { door, ref path, ref mut watched } = self.doors[at];
+        let (access, known) = (&self.in_use, &self.in_use.privileged[door as usize]);
+        let found = door.read(path).and_then(|found| {
             let added = found.iter().filter(|new| known.iter().all(|old| old.value != new.value));
-            access.check_apart(&Vec::from_iter(added.cloned())).map(|()| found)
+            access.check_apart(door, &Vec::from_iter(added.cloned())).map(|()| found)
         });
         let problem = match watched.look(found, is_asked)? {
             Ok(found) => {
-                self.in_use.admin_secrets.clone_from(found);
-                updates.push(Update::AdminSecrets(found.clone()));
+                self.in_use.privileged[door as usize].clone_from(found);
+                updates.push(Update::Privileged(door, found.clone()));
                 if self.failing.contains_key(ACCESS_FILES[1]) {
                     self.contents.used.1 = Err(String::new());
                 }
@@ -162,7 +173,7 @@ impl Watcher {
             }
             Err(why) => Some(format!("{}: {why}", path.display())),
         };
-        Some((ADMIN_SECRET_FILE, problem))
+        Some((door.setting(), problem))
     }
 
     /// Record how loading these files went, and return the reports that are due.
@@ -200,9 +211,9 @@ mod tests {
         let path = std::env::temp_dir().join(format!("ticketingd-watch-{}", std::process::id()));
         std::fs::write(&path, "").unwrap();
         let secrets = vec![Secret::new("default", b"a-secret").unwrap()];
-        let (rules, admin_secrets) = Default::default();
-        let access = Access { secret_file: Some(path.clone()), secrets, access_file: None, rules, admin_secrets };
-        let (mut watcher, mut reports) = (Watcher::new(access, None, Vec::new()), Vec::new());
+        let (rules, privileged) = Default::default();
+        let access = Access { secret_file: Some(path.clone()), secrets, access_file: None, rules, privileged };
+        let (mut watcher, mut reports) = (Watcher::new(access, Vec::new(), Vec::new()), Vec::new());
         for second in (0..300).step_by(2) {
             if second == 130 {
                 std::fs::write(&path, "a-secret").unwrap();

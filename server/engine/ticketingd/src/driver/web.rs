@@ -1,21 +1,24 @@
-//! Serves metrics and probes. It shares a thread with the clients, so its connections, its rate and
+//! Serves metrics, probes and `/status`. It shares a thread with the clients, so its connections, its rate and
 //! its cost are limited.
 
 use std::collections::VecDeque;
 
 use mio::event::Event;
 use mio::Registry;
-use ticketing_node::log::Bucket;
+use ticketing_node::log::{Bucket, Level, Value};
 use ticketing_node::SECOND;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
+use super::admin::machine_name;
 use super::core::Core;
 use super::listener::Listener;
 use super::socket::Socket;
 use super::{system, Source};
-use crate::http::{self, Page, Request, TEXT};
+use crate::admin::guard::Guard;
+use crate::http::{self, Asker, Denial, Page, Request, TEXT};
 use crate::metrics::{self, Process};
+use crate::settings::status::StatusSettings;
 
 /// Above this number the oldest connection is closed, so that idle ones can't block a probe.
 const CONNECTIONS_MAX: usize = 64;
@@ -27,6 +30,22 @@ const NS_PER_SCRAPE: u64 = 10 * MS;
 /// A page that took longer than this to render is reused for `FRESH_FOR_COSTS` times as long.
 const CHEAP_NS: u64 = 2 * MS;
 const FRESH_FOR_COSTS: u64 = 50;
+
+/// A page, and the time until which it is reused.
+#[derive(Default)]
+struct Costly(String, u64);
+
+impl Costly {
+    fn get(&mut self, now: u64, render: impl FnOnce() -> String) -> &str {
+        if now >= self.1 {
+            let begun_ns = system::cpu_clock_ns();
+            self.0 = render();
+            let cost_ns = system::cpu_clock_ns() - begun_ns;
+            self.1 = if cost_ns > CHEAP_NS { now + FRESH_FOR_COSTS * cost_ns } else { now };
+        }
+        &self.0
+    }
+}
 
 enum Step {
     Reading(Vec<u8>),
@@ -47,14 +66,23 @@ struct Visitor {
 pub struct Web {
     pub listeners: Vec<Listener>,
     pub process: Process,
+    /// Guards `/status`. None if that page is off.
+    pub guard: Option<Guard>,
+    started_ns: u64,
     visitors: VecDeque<Visitor>,
     next_number: u32,
     scrapes: Bucket,
-    /// The latest metrics page, and the time until which it is reused.
-    page: (String, u64),
+    metrics: Costly,
+    status: Costly,
 }
 
 impl Web {
+    pub fn new(status: &StatusSettings) -> Self {
+        let mut guard = Guard::new(status.token.as_slice(), &machine_name());
+        guard.host_names.extend_from_slice(&status.hosts);
+        Web { guard: status.is_on.then_some(guard), started_ns: system::clock_ns(), ..Web::default() }
+    }
+
     pub fn on_event(&mut self, number: u32, event: &Event) {
         if let Some(visitor) = self.visitors.iter_mut().find(|visitor| visitor.number == number) {
             visitor.may_write |= visitor.socket.on_event(event);
@@ -67,7 +95,7 @@ impl Web {
     }
 
     /// Do a bounded amount of work, and return when to call again.
-    pub fn turn(&mut self, registry: &Registry, core: &impl Core, now: u64) -> u64 {
+    pub fn turn(&mut self, registry: &Registry, core: &mut impl Core, now: u64) -> u64 {
         let mut due_ns = self.accept(registry, now);
         for _ in 0..self.visitors.len() {
             let Some(mut visitor) = self.visitors.pop_front() else { break };
@@ -104,7 +132,7 @@ impl Web {
     }
 
     /// Move a connection on as far as possible. Return false if it is finished.
-    fn serve(&mut self, visitor: &mut Visitor, registry: &Registry, core: &impl Core, now: u64) -> bool {
+    fn serve(&mut self, visitor: &mut Visitor, registry: &Registry, core: &mut impl Core, now: u64) -> bool {
         let Visitor { socket, step, .. } = visitor;
         if socket.may_have_input() {
             let mut buffer = [0; 2048];
@@ -116,9 +144,10 @@ impl Web {
                 }
             }
         }
-        if let Step::Waiting(request) = *step {
-            if request.page != Page::Metrics || self.scrapes.take(SCRAPES_BURST, NS_PER_SCRAPE, now) {
-                *step = Step::Writing(self.respond(request, core, now));
+        if let Step::Waiting(request) = step {
+            let is_costly = matches!(request.page, Page::Metrics | Page::Status(_));
+            if !is_costly || self.scrapes.take(SCRAPES_BURST, NS_PER_SCRAPE, now) {
+                *step = Step::Writing(self.respond(request, socket, core, now));
             }
         }
         match step {
@@ -138,8 +167,8 @@ impl Web {
         }
     }
 
-    fn respond(&mut self, request: Request, core: &impl Core, now: u64) -> Vec<u8> {
-        match request.page {
+    fn respond(&mut self, request: &Request, socket: &Socket, core: &mut impl Core, now: u64) -> Vec<u8> {
+        match &request.page {
             Page::Error(status, text) => request.response(status, TEXT, text),
             Page::Health => request.response("200 OK", TEXT, "ok"),
             Page::Readiness => match core.not_ready(now) {
@@ -147,14 +176,30 @@ impl Web {
                 None => request.response("200 OK", TEXT, "ready"),
             },
             Page::Metrics => {
-                if now >= self.page.1 {
-                    let begun_ns = system::cpu_clock_ns();
-                    let text = metrics::render(core, &self.process, &system::usage(), now);
-                    let cost_ns = system::cpu_clock_ns() - begun_ns;
-                    self.page = (text, if cost_ns > CHEAP_NS { now + FRESH_FOR_COSTS * cost_ns } else { now });
-                }
-                request.response("200 OK", metrics::CONTENT_TYPE, &self.page.0)
+                let text = self.metrics.get(now, || metrics::render(core, &self.process, &system::usage(), now));
+                request.response("200 OK", metrics::CONTENT_TYPE, text)
             }
+            Page::Status(asker) => match self.admit(asker, socket, core, now) {
+                Err(denial) => request.response(denial.status, TEXT, &denial.text),
+                Ok(()) => {
+                    let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
+                    let text = self.status.get(now, || crate::status::page(core, uptime_ns, loop_lag_ns, now));
+                    request.response("200 OK", "application/json", text)
+                }
+            },
         }
+    }
+
+    /// Check whether a request may see `/status`, and log a suspicious one.
+    fn admit(&self, asker: &Asker, socket: &Socket, core: &mut impl Core, now: u64) -> Result<(), Denial> {
+        let own_address = socket.options().local_addr().ok().and_then(|address| address.as_socket());
+        let is_local = own_address.is_some_and(|address| address.ip().to_canonical().is_loopback());
+        asker.admit(self.guard.as_ref(), is_local).inspect_err(|denial| {
+            let Some(event) = denial.event else { return };
+            let fields = || {
+                vec![("path", Value::text("/status")), ("host", Value::Text(asker.host.clone().unwrap_or_default()))]
+            };
+            core.dispatcher().log.limited(now, Level::Warning, event, "", fields);
+        })
     }
 }

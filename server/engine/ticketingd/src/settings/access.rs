@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
+use super::doors::{Door, Privileged};
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
 use super::secrets;
 
@@ -27,7 +28,7 @@ pub struct Access {
     pub access_file: Option<PathBuf>,
     pub rules: Vec<Rule>,
     /// These open all keys, so none of them may be a restricted secret too.
-    pub admin_secrets: Vec<Secret>,
+    pub privileged: Privileged,
 }
 
 /// What the secret file and the access file contain.
@@ -55,17 +56,18 @@ impl Access {
             prefixes.push(first.map(|(_, prefix)| prefix.clone()));
         }
         self.secrets.iter_mut().zip(prefixes).for_each(|(secret, prefix)| secret.prefix = prefix);
-        self.check_apart(&self.admin_secrets)?;
+        Door::ALL.into_iter().try_for_each(|door| self.check_apart(door, &self.privileged[door as usize]))?;
         Ok(self)
     }
 
-    /// Return an error if a restricted secret is one of these admin secrets.
-    pub fn check_apart(&self, admin_secrets: &[Secret]) -> Parsed<()> {
+    /// Return an error if a restricted secret is one of these secrets, which open `door`.
+    pub fn check_apart(&self, door: Door, privileged: &[Secret]) -> Parsed<()> {
         let mut restricted = self.secrets.iter().filter(|secret| secret.prefix.as_deref() != Some(&[]));
-        match restricted.find(|secret| admin_secrets.iter().any(|it| it.value == secret.value)) {
+        match restricted.find(|secret| privileged.iter().any(|it| it.value == secret.value)) {
             Some(Secret { name, .. }) => Err(format!(
-                "the secret '{name}' is restricted, but would also open administration (--admin-secret-file); use \
-                 another secret for that"
+                "the secret '{name}' is restricted, but would also open {} (--{}); use another secret for that",
+                door.name(),
+                door.setting()
             )),
             None => Ok(()),
         }

@@ -73,8 +73,7 @@ pub fn read_secrets(path: &Path) -> Parsed<Vec<Secret>> {
 
 /// Refuse secrets that are short, or that an HTTP header can't carry.
 fn fit_for_headers(secrets: Vec<Secret>) -> Parsed<Vec<Secret>> {
-    let fits = |value: &[u8]| value.len() >= SECRET_BYTES_WARN as usize && value.iter().all(u8::is_ascii_graphic);
-    match secrets.iter().find(|secret| !fits(&secret.value)) {
+    match secrets.iter().find(|secret| !secrets::fits_header(&secret.value)) {
         Some(Secret { name, .. }) => Err(format!(
             "the secret '{name}' must have {SECRET_BYTES_WARN} to {SECRET_BYTES_MAX} printable ASCII characters \
              without spaces"

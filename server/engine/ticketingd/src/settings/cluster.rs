@@ -31,6 +31,7 @@ pub struct ClusterSettings {
 impl ClusterSettings {
     /// Return None if the server isn't part of a cluster.
     pub fn load(given: &Given, tls_warnings: Sender<String>) -> Result<Option<Self>, String> {
+        let given_slot = given.has("slot").then(|| given.number("slot")).transpose()?;
         if !given.has("cluster") {
             let Some(name) = ONLY_IN_CLUSTERS.into_iter().find(|name| given.has(name)) else { return Ok(None) };
             let (called, (text, _)) = (given.called(name), given.text(name));
@@ -39,7 +40,7 @@ impl ClusterSettings {
             ));
         }
         let (peers, mut clients): (Vec<_>, Vec<_>) = nodes(given)?.into_iter().unzip();
-        let slot = slot(given, peers.len())?;
+        let slot = slot(given, given_slot, peers.len())?;
         if !given.has("data-dir") {
             let called = given.called("cluster");
             return Err(format!("{called} also needs --data-dir, because a node must remember what it has promised"));
@@ -110,14 +111,13 @@ fn nodes(given: &Given) -> Result<Vec<(Address, Address)>, String> {
     Ok(nodes)
 }
 
-fn slot(given: &Given, slots: usize) -> Result<usize, String> {
+fn slot(given: &Given, slot: Option<u64>, slots: usize) -> Result<usize, String> {
     let (last, called) = (slots - 1, given.called("slot"));
-    if !given.has("slot") {
-        let called = given.called("cluster");
-        return Err(format!("{called} also needs --slot, this node's position in it, from 0 to {last}"));
-    }
-    match given.number("slot")? as usize {
-        slot if slot < slots => Ok(slot),
-        slot => Err(format!("{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})")),
+    match slot {
+        None => {
+            Err(format!("{} also needs --slot, this node's position in it, from 0 to {last}", given.called("cluster")))
+        }
+        Some(slot) if slot < slots as u64 => Ok(slot as usize),
+        Some(slot) => Err(format!("{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})")),
     }
 }

@@ -4,10 +4,12 @@ pub mod access;
 pub mod admin;
 pub mod as_written;
 pub mod cluster;
+pub mod doors;
 mod lines;
 pub mod memory;
 pub mod secrets;
 pub mod sources;
+pub mod status;
 pub mod table;
 pub mod tls;
 pub mod values;
@@ -25,8 +27,10 @@ use self::access::Access;
 use self::admin::AdminSettings;
 use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::cluster::ClusterSettings;
+use self::doors::{Door, Privileged};
 use self::memory::Budget;
 use self::sources::{Given, SECRET_VARIABLE};
+use self::status::StatusSettings;
 use self::tls::TlsFiles;
 use self::values::Address;
 
@@ -52,6 +56,7 @@ fn limits(given: &Given) -> Result<Limits, String> {
 pub struct Settings {
     pub listen: Vec<Address>,
     pub http_listen: Vec<Address>,
+    pub status: StatusSettings,
     pub admin: AdminSettings,
     pub access: Access,
     pub tls: Option<TlsFiles>,
@@ -74,6 +79,8 @@ impl Settings {
         let (warn, tls_warnings) = channel();
         let admin = AdminSettings::load(given, warn.clone())?;
         let cluster = ClusterSettings::load(given, warn.clone())?;
+        let status = StatusSettings::load(given)?;
+        let peer_secrets = cluster.as_ref().map_or(Vec::new(), |cluster| cluster.secrets.clone());
         let settings = Settings {
             listen: match &cluster {
                 Some(cluster) if !given.has("listen") => cluster.default_listen(given)?,
@@ -86,7 +93,8 @@ impl Settings {
             memory,
             logs_json: given.number("log-format")? == 1,
             log_level: Level::ALL[given.number("log-level")? as usize],
-            access: load_access(given, &admin)?,
+            access: load_access(given, [admin.secrets.clone(), Vec::from_iter(status.token.clone()), peer_secrets])?,
+            status,
             admin,
             cluster,
             tls: tls_files(given, "", warn)?,
@@ -95,6 +103,25 @@ impl Settings {
         };
         settings.check_reachable(given)?;
         Ok(settings)
+    }
+
+    /// Return `memory`, `durable` or `cluster`.
+    pub fn mode(&self) -> &'static str {
+        match (&self.cluster, &self.data_dir) {
+            (Some(_), _) => "cluster",
+            (None, Some(_)) => "durable",
+            (None, None) => "memory",
+        }
+    }
+
+    /// Return the file of secrets of each door that is in use and has one.
+    pub fn door_files(&self) -> Vec<(Door, PathBuf)> {
+        let files = [
+            self.admin.secret_file.clone().filter(|_| !self.admin.listen.is_empty()),
+            self.status.token_file.clone(),
+            self.cluster.as_ref().and_then(|cluster| cluster.secret_file.clone()),
+        ];
+        Door::ALL.into_iter().zip(files).filter_map(|(door, file)| Some((door, file?))).collect()
     }
 
     fn check_reachable(&self, given: &Given) -> Result<(), String> {
@@ -132,6 +159,7 @@ impl Settings {
                 found.push(format!("{variable} {problem}"));
             }
         }
+        found.extend(self.status.warnings(given, &self.http_listen));
         found.extend(self.admin.warnings(given));
         found.extend(self.memory.warnings(crate::driver::memory::allowed()));
         [found, given.warnings.clone()].concat()
@@ -154,13 +182,13 @@ pub fn http_listen(given: &Given) -> Result<Vec<Address>, String> {
     given.addresses("http-listen")
 }
 
-fn load_access(given: &Given, admin: &AdminSettings) -> Result<Access, String> {
+fn load_access(given: &Given, privileged: Privileged) -> Result<Access, String> {
     let mut found = Access {
         secret_file: given.path("secret-file")?,
         secrets: load_secrets(given, "secret-file", SECRET_VARIABLE, &given.secret)?,
         access_file: given.path("access-file")?,
         rules: Vec::new(),
-        admin_secrets: admin.secrets.clone(),
+        privileged,
     };
     let Some(path) = found.access_file.clone() else { return Ok(found) };
     let called = given.called("access-file");

@@ -24,12 +24,39 @@ pub fn read(path: &Path) -> Parsed<Vec<Secret>> {
     parse(&lines::read(path)?)
 }
 
-fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
-    let lines = lines::split(content)?;
+/// Return the bearer token that a file contains.
+pub fn read_token(path: &Path) -> Parsed<Secret> {
+    let lines = lines::split(&lines::read(path)?)?;
+    let entries = entries(&lines)?;
+    if let Some((number, _)) = entries.get(1) {
+        return Err(format!("line {number}: the file must contain only one token"));
+    }
+    // A token has no white space, so any around it can't belong to it.
+    let (number, entry) = entries[0];
+    match parse_entry(entry.trim_ascii(), number, true) {
+        Ok((b"default", token)) if fits_header(&token.value) => Ok(token),
+        Ok(_) => Err(format!("line {number}: this is not a valid token")),
+        Err(why) => Err(format!("line {number}: {}", why.replace("NAME:", "default:"))),
+    }
+}
+
+/// Whether a secret is long enough to be a bearer token, and an HTTP header can carry it.
+pub fn fits_header(value: &[u8]) -> bool {
+    value.len() >= ADVISED_BYTES && value.iter().all(u8::is_ascii_graphic)
+}
+
+/// Return the lines that are neither blank nor comments, of which there is at least one.
+fn entries(lines: &[(usize, Vec<u8>)]) -> Parsed<Vec<(usize, &[u8])>> {
     let entries: Vec<_> = lines.iter().filter(|it| is_entry(&it.1)).map(|it| (it.0, skip(&it.1, b" "))).collect();
     if entries.is_empty() {
         return Err("it contains no secret".into());
     }
+    Ok(entries)
+}
+
+fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
+    let lines = lines::split(content)?;
+    let entries = entries(&lines)?;
     let mut names = HashSet::new();
     let secrets = entries.iter().map(|&(number, entry)| {
         let twice = "an earlier line has the same name (a secret without a name is called `default`)";

@@ -169,6 +169,10 @@ impl Given {
         self.parsed("cluster", |_, text| values::nodes(text))
     }
 
+    pub fn host_names(&self) -> Result<Vec<String>, String> {
+        self.parsed("http-host", |_, text| values::host_names(text))
+    }
+
     pub fn path(&self, name: &str) -> Result<Option<PathBuf>, String> {
         check_expanded(self.text(name).0).map_err(|why| format!("{}: {why}", self.called(name)))?;
         self.has(name).then(|| self.parsed(name, |_, text| (!text.is_empty()).then(|| text.into()))).transpose()

@@ -26,6 +26,7 @@ impl Kind {
             Kind::PeerAddresses => "addresses as host:port or [v6]:port".into(),
             Kind::OneAddress => "one address as host:port or [v6]:port".into(),
             Kind::Nodes => "3 or 5 nodes as peer_host:port/client_host:port".into(),
+            Kind::HostNames => "host names".into(),
             Kind::File => "the path of a file".into(),
             Kind::Directory => "the path of a directory".into(),
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
@@ -74,7 +75,7 @@ impl Kind {
     /// Whether a repeated flag adds to the value.
     pub fn is_list(self) -> bool {
         use Kind::*;
-        matches!(self, ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes)
+        matches!(self, ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes | HostNames)
     }
 }
 
@@ -85,6 +86,15 @@ pub fn nodes(text: &str) -> Option<Vec<(Address, Address)>> {
         Address::parse_remote(peer).zip(Address::parse_remote(client))
     };
     text.split(',').map(node).collect()
+}
+
+/// Return the names in lower case.
+pub fn host_names(text: &str) -> Option<Vec<String>> {
+    let is_name = |name: &&str| {
+        let has_letters = name.bytes().all(|it| it.is_ascii_alphanumeric() || b".-".contains(&it));
+        has_letters && (1..=254).contains(&name.len()) && name.trim_matches(['.', '-']) == *name
+    };
+    text.split(',').map(|part| Some(part.trim()).filter(is_name).map(str::to_ascii_lowercase)).collect()
 }
 
 fn digits(text: &str) -> Option<u64> {
@@ -165,6 +175,7 @@ impl Address {
         let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
             Some(host) => host.split('%').next()?.parse::<Ipv6Addr>().is_ok().then_some(host)?,
             None if host.is_empty() || host.contains(|it: char| it == ':' || !it.is_ascii_graphic()) => return None,
+            None if host.split_terminator('.').any(|label| !(1..=63).contains(&label.len())) => return None,
             None => host,
         };
         Some(Address::Tcp(host.into(), digits(port)?.try_into().ok()?))

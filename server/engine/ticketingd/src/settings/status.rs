@@ -1,0 +1,56 @@
+//! The settings of the page `/status`.
+
+use std::path::PathBuf;
+
+use ticketing_node::dispatcher::Secret;
+
+use super::secrets;
+use super::sources::Given;
+use super::values::Address;
+
+pub struct StatusSettings {
+    /// The page shows keys, so a server in memory mode has it only on request.
+    pub is_on: bool,
+    /// The names in lower case that a request may use, apart from those that are always accepted.
+    pub hosts: Vec<String>,
+    pub token_file: Option<PathBuf>,
+    pub token: Option<Secret>,
+}
+
+impl StatusSettings {
+    pub fn load(given: &Given) -> Result<Self, String> {
+        let token_file = given.path("http-token-file")?;
+        let read = |path: &PathBuf| {
+            let (called, holds) =
+                (given.called("http-token-file"), "one token of 16 to 1,024 printable ASCII characters without spaces");
+            secrets::read_token(path)
+                .map_err(|why| format!("{called} must be a file with {holds} (got {path:?}: {why})"))
+        };
+        Ok(StatusSettings {
+            is_on: ["data-dir", "http-host", "http-token-file"].into_iter().any(|name| given.has(name)),
+            hosts: if given.has("http-host") { given.host_names()? } else { Vec::new() },
+            token: token_file.as_ref().map(read).transpose()?,
+            token_file,
+        })
+    }
+
+    pub fn warnings(&self, given: &Given, http_listen: &[Address]) -> Vec<String> {
+        if http_listen.is_empty() {
+            let unused = ["http-host", "http-token-file"].into_iter().filter(|name| given.has(name));
+            return unused
+                .map(|it| format!("{} has no effect, because --http-listen is off", given.called(it)))
+                .collect();
+        }
+        if !self.is_on || self.token.is_some() {
+            return Vec::new();
+        }
+        let found = [
+            given
+                .has("access-file")
+                .then_some("every user of this machine can read all teams' keys from /status; set --http-token-file"),
+            (!http_listen.iter().all(Address::is_local))
+                .then_some("other machines can't open /status, because there is no --http-token-file"),
+        ];
+        found.into_iter().flatten().map(String::from).collect()
+    }
+}
