@@ -19,7 +19,7 @@ pub fn joined(items: impl IntoIterator<Item = impl ToString>, separator: &str) -
 /// Write the ready file and the banner.
 pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
     let [listen, http_listen, admin_listen] = server.addresses();
-    let mode = if settings.data_dir.is_some() { "durable" } else { "memory" };
+    let (mode, peers) = (settings.mode(), server.peer_addresses());
     let is_new = server.core.node().is_some_and(|node| node.is_new);
     let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
         Address::Unix(path) => format!("ticketing+unix://{path}"),
@@ -28,7 +28,9 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     if let Some(path) = &settings.ready_file {
         let lines = (listen.iter().map(|address| format!("listen={address}\n")))
             .chain(http_listen.iter().map(|address| format!("http-listen={address}\n")))
-            .chain(admin_listen.iter().map(|address| format!("admin-listen={address}\n")));
+            .chain(admin_listen.iter().map(|address| format!("admin-listen={address}\n")))
+            .chain(peers.iter().map(|address| format!("peer={address}\n")))
+            .chain(settings.cluster.iter().map(|cluster| format!("slot={}\n", cluster.slot)));
         write_whole(path, &format!("url={url}\n{}mode={mode}\npid={}\n", joined(lines, ""), std::process::id()))
             .map_err(|error| {
                 format!("--ready-file must be a file that the server can write (got {path:?}: {error})")
@@ -36,7 +38,6 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     }
     let names = settings.access.secrets.iter().map(|secret| &secret.name);
     let checks_clients = settings.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
-    let grace_ms = settings.limits.restart_grace_ms;
     if settings.logs_json {
         let mut fields = vec![
             ("version", Value::text(VERSION)),
@@ -45,7 +46,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             ("url", Value::text(&url)),
             ("listen", Value::list(&listen)),
             ("admin_listen", Value::list(&admin_listen)),
-            ("restart_grace_s", Value::seconds(grace_ms * 1_000_000)),
+            ("restart_grace_s", Value::seconds(settings.limits.restart_grace_ms * 1_000_000)),
             ("secrets", Value::list(names)),
             ("tls", Value::plain(settings.tls.is_some())),
             ("client_certificates", Value::plain(checks_clients)),
@@ -56,6 +57,9 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
                 ("data_dir_is_new", Value::plain(is_new)),
             ]);
         }
+        if let Some(cluster) = &settings.cluster {
+            fields.extend([("slot", Value::plain(cluster.slot)), ("peers", Value::list(&peers))]);
+        }
         server.log().always(Level::Info, "started", "", fields);
         return Ok(());
     }
@@ -64,30 +68,47 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         true => format!("{address} (TLS)"),
         false => format!("{address} (no TLS)"),
     });
-    let grants = match grace_ms {
-        0 => "grants tickets at once".into(),
-        _ => format!("grants nothing for the first {}", show_duration(grace_ms)),
-    };
     let secret = match settings.access.secrets.len() {
         0 => "none: every program on this machine can take and release locks".into(),
         _ => format!("set ({})", joined(names, ", ")),
     };
-    let forgets = match &settings.data_dir {
-        Some(path) => format!("nothing; data is in {}", path.display()),
-        None => format!("tickets and queues; {grants}"),
-    };
-    let new = format!("\n{:13}the directory is new: the server knows no older tickets, and {grants}", "");
+    let page = |name| http_listen.first().map(|address| format!("http://{}/{name}", address.reachable()));
     let rows = [
         ("clients", joined(clients, ", ")),
         ("url", url),
-        ("mode", format!("{mode}: a restart forgets {forgets}{}", if is_new { &new } else { "" })),
+        ("mode", describe_mode(settings, is_new)),
+        ("peers", joined(&peers, ", ")),
         ("secret", secret),
-        ("metrics", http_listen.first().map_or("off".into(), |it| format!("http://{}/metrics", it.reachable()))),
+        ("metrics", page("metrics").unwrap_or_else(|| "off".into())),
+        ("status", page("status").filter(|_| settings.status.is_on).unwrap_or_default()),
+        ("admin", joined(&admin_listen, ", ")),
     ];
-    let admin = (!admin_listen.is_empty()).then(|| ("admin", joined(&admin_listen, ", ")));
-    let rows = rows.into_iter().chain(admin).map(|(name, value)| format!("  {name:<10} {value}\n"));
-    server.log().raw(format!("ticketingd {VERSION} is ready\n{}", joined(rows, "")));
+    let rows =
+        rows.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("  {name:<10} {value}\n"));
+    let state = match settings.cluster {
+        Some(_) => "has started, and will serve clients as soon as a majority of the nodes is running",
+        None => "is ready",
+    };
+    server.log().raw(format!("ticketingd {VERSION} {state}\n{}", joined(rows, "")));
     Ok(())
+}
+
+fn describe_mode(settings: &Settings, is_new: bool) -> String {
+    let grants = match settings.limits.restart_grace_ms {
+        0 => "grants tickets at once".into(),
+        grace_ms => format!("grants nothing for the first {}", show_duration(grace_ms)),
+    };
+    let Some(path) = &settings.data_dir else {
+        return format!("memory: a restart forgets tickets and queues; {grants}");
+    };
+    let (mode, newcomer) = match &settings.cluster {
+        Some(it) => {
+            (format!("cluster: slot {} of {}", it.slot, it.peers.len()), "if all nodes are empty, their new cluster")
+        }
+        None => ("durable: a restart forgets nothing".into(), "the server"),
+    };
+    let new = format!("\n{:13}the directory is new: {newcomer} knows no older tickets, and {grants}", "");
+    format!("{mode}; data is in {}{}", path.display(), if is_new { &new } else { "" })
 }
 
 /// Write a file in one step, so that no script reads half of it.

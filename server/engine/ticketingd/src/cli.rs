@@ -263,6 +263,7 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> R
     }
     system::notify("STOPPING=1");
     server.log().always(Level::Info, "draining", "", Vec::new());
+    server.hand_over()?;
     server.drain();
     let begun = Instant::now();
     while server.has_connections() && begun.elapsed() < Duration::from_millis(DRAIN_TIMEOUT_MS.into()) {

@@ -27,7 +27,7 @@ impl<C: Core> Server<C> {
                 match door {
                     Door::Admin => self.admin.iter_mut().for_each(|admin| admin.guard.replace(&secrets)),
                     Door::Status => self.web.guard.iter_mut().for_each(|guard| guard.replace(&secrets)),
-                    Door::Peers => {}
+                    Door::Peers => self.core.node_mut().into_iter().for_each(|node| node.use_cluster_secrets(&secrets)),
                 }
                 for warning in secrets::weak(&secrets) {
                     self.log().always(Level::Warning, "settings", &warning, Vec::new());
@@ -40,7 +40,7 @@ impl<C: Core> Server<C> {
             Update::Tls(file, tls) => {
                 match file {
                     watch::ADMIN_TLS => self.admin.iter_mut().for_each(|admin| admin.tls = Some(tls.configs.clone())),
-                    watch::PEER_TLS => {}
+                    watch::PEER_TLS => self.core.node_mut().into_iter().for_each(|node| node.use_peer_tls(&tls)),
                     _ => self.tls = Some(tls.configs),
                 }
                 let expiries = &mut self.web.process.expiries;

@@ -107,3 +107,14 @@ pub fn explain_peer(error: &Error) -> String {
         _ => format!("the TLS handshake failed: {error}; {advice}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_wildcard_stands_for_one_label() {
+        let covered = |host| super::covers("*.Locks.example", host);
+        assert!(covered("n0.locks.example"));
+        assert!(!["locks.example", "a.n0.locks.example", "n_0.locks.example", "n0.example"].into_iter().any(covered));
+        assert!(!super::covers("*.example", "n0.example") && !super::covers("n*.a.example", "n0.a.example"));
+    }
+}
