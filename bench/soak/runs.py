@@ -54,6 +54,16 @@ OTHERS = (
         _module("pytest", "-qs", f"{DAEMON_TESTS}/test_taking_turns.py", "--turns=200"),
     ),
     LongRun(
+        "faults-native",
+        "For 30 minutes, three ticketingd fail in turn, and no client sees a violation.",
+        _module("bench.soak.faults", "--nodes=native", "--slots=3"),
+    ),
+    LongRun(
+        "faults-mixed",
+        "For 30 minutes, five nodes of both servers fail in turn, and no client sees a violation.",
+        _module("bench.soak.faults", "--nodes=mixed", "--slots=5"),
+    ),
+    LongRun(
         "steady-load",
         "Under the same load for an hour, three nodes stay quick and take no more memory.",
         _module("bench.soak.steady"),
