@@ -15,6 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from datetime import UTC, datetime
+from fnmatch import fnmatchcase
 from pathlib import Path
 from subprocess import CalledProcessError
 
@@ -34,6 +35,7 @@ from measure import (
     silent_leader,
     table,
 )
+from measure.faults import FAULTS
 from measure.figure import Figure, Plan, Result
 from measure.figures import FIGURES
 from measure.servers import BenchError
@@ -82,7 +84,17 @@ def read_arguments() -> argparse.Namespace:
         "--only",
         nargs="+",
         metavar="FIGURE",
-        help=f"measure these figures only; {FAILURES} needs root, and runs only if it is named",
+        help="measure these figures only; a * stands for any text;"
+        f" {FAILURES} needs root, and runs only if it is named",
+    )
+    parser.add_argument(
+        "--systems",
+        nargs="+",
+        choices=failures.SYSTEMS,
+        help=f"with --only {FAILURES}, try only these systems",
+    )
+    parser.add_argument(
+        "--faults", nargs="+", choices=FAULTS, help=f"with --only {FAILURES}, try only these faults"
     )
     languages = list(dict.fromkeys(program.language for program in clients.PROGRAMS))
     parser.add_argument(
@@ -111,7 +123,8 @@ def read_arguments() -> argparse.Namespace:
         nargs="+",
         metavar="JSON",
         help="instead, write a saved run into bench/README.md, the README and its chart;"
-        " the rows of further files replace those of the first",
+        " the rows of further files replace those of the first; a run of some tables replaces"
+        " only those",
     )
     parser.add_argument(
         "--check-gates",
@@ -119,12 +132,14 @@ def read_arguments() -> argparse.Namespace:
         help="exit with 1 if a goal is missed or a row is missing",
     )
     arguments = parser.parse_args()
-    unknown = set(arguments.only or ()) - {FAILURES, *(figure.name for figure in FIGURES)}
+    unknown = [it for it in arguments.only or () if it != FAILURES and not figures_named([it])]
     if unknown:
         parser.error(f"unknown figure {', '.join(sorted(unknown))}; choose from: {names}")
     is_failures = FAILURES in (arguments.only or ())
     if is_failures and len(arguments.only) > 1:
         parser.error(f"--only {FAILURES} can't be combined with other figures")
+    if (arguments.systems or arguments.faults) and not is_failures:
+        parser.error(f"--systems and --faults need --only {FAILURES}")
     if arguments.rounds is None:
         arguments.rounds = failures.ROUNDS if is_failures else ROUNDS
     if arguments.rounds < 1 or arguments.seconds <= 0:
@@ -141,6 +156,10 @@ def read_arguments() -> argparse.Namespace:
     if arguments.against is not None and not (arguments.against / "clients").is_dir():
         parser.error(f"--against {arguments.against} is not a checkout: it has no folder clients")
     return arguments
+
+
+def figures_named(patterns: list[str]) -> list[Figure]:
+    return [row for row in FIGURES if any(fnmatchcase(row.name, each) for each in patterns)]
 
 
 def plan_of(arguments: argparse.Namespace) -> Plan:
@@ -180,8 +199,11 @@ def main() -> int:
     if len(os.sched_getaffinity(0)) < 2:
         raise BenchError("the bench needs two cores: one for the server, one for the generator")
     if arguments.only == [FAILURES]:
-        print(failures.run(plan_of(arguments), RESULTS / f"{timestamp()}-{FAILURES}"))
-        return 0
+        faults = list(dict.fromkeys(arguments.faults or FAULTS))
+        systems = list(dict.fromkeys(arguments.systems or failures.SYSTEMS))
+        logs = RESULTS / f"{timestamp()}-{FAILURES}"
+        worse = failures.run(plan_of(arguments), faults, systems, logs)
+        return 1 if worse and arguments.check_gates else 0
     load.build()
     if arguments.silent_leader is not None:
         for line in silent_leader.run(plan_of(arguments), arguments.silent_leader):
@@ -204,7 +226,7 @@ def chosen_figures(arguments: argparse.Namespace) -> list[Figure]:
         has_python = not arguments.clients or "python" in arguments.clients
         return clients.figures(arguments.clients) + [command.FIGURE] * has_python
     if arguments.only:
-        return [figure for figure in FIGURES if figure.name in arguments.only]
+        return figures_named(arguments.only)
     return [figure for figure in FIGURES if figure.table in table.PAGE]
 
 

@@ -41,7 +41,7 @@ def beside_etcd(
 
     with (
         clusters.etcd(load.build_etcd(), plan.disk, prefix) as peer,
-        clusters.ticketing(plan.python, plan.disk, prefix=prefix) as ours,
+        clusters.ticketing(plan.python, plan.disk, prefix=prefix, program=plan.program) as ours,
     ):
         sides = {each.protocol: partial(run, each, count(1)) for each in (peer, ours)}
         yield from in_turns(sides, plan.rounds)

@@ -82,15 +82,18 @@ def etcd_options(slot: int, data: Path, peers: list[str], listen: str, address: 
 
 @contextmanager
 def ticketing(
-    python: str, disk: Path, *options: str, prefix: Sequence[str] = ()
+    python: str, disk: Path, *options: str, prefix: Sequence[str] = (), program: str = ""
 ) -> Iterator[Cluster]:
-    """Start a Ticketing cluster. `prefix` is a command that runs each node's Python."""
+    """Start a cluster of Python nodes, or of `program`. `prefix` is a command that runs it."""
     with (
         servers.folder_on(disk) as folder,
         closing(ClusterProcesses(folder, NODES, SECRET)) as ours,
     ):
         for node in ours.nodes:
-            servers.configure(node, python, options)
+            if program:
+                node.program, node.arguments = [program], list(options)
+            else:
+                servers.configure(node, python, options)
             node.program[:0] = prefix
         ours.start()
         pids = tuple(node.pid for node in ours.nodes)

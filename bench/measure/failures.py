@@ -12,134 +12,91 @@ import shutil
 import subprocess
 import sys
 import time
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import UTC, datetime
-from itertools import pairwise, product
+from itertools import product
 from pathlib import Path
 
 from ticketing_conformance.cluster import network
 from ticketing_server.driver.environment import clean_environment
 
-from measure import clusters, load, machine, namespaces, servers
+from measure import clusters, daemon, failure_table, load, machine, namespaces, servers, table
+from measure.failure_table import ETCD, HOLDERS, NATIVE, PYTHON, Outcome, Trial
 from measure.faults import FAULTS, start_name_servers
 from measure.figure import Plan
 from measure.servers import BenchError
 
 ROUNDS = 3
-HOLDERS = 12
 #: Ticketing's default. Every watch must be longer, or it would miss lost locks.
 LEASE_S = 30
-#: An acquire starts every 50 ms, so shorter gaps between grants are only jitter.
-GAP_S_MIN = 0.25
 #: Faults begin this far apart, so that the elections don't compete for the CPU.
 STAGGER_S = 0.5
-TRIALS_PER_CORE = 2
 BUSY_MAX = 0.8
-SYSTEMS = {"ticketing": namespaces.Ticketing, "etcd": namespaces.Etcd}
+SYSTEMS = {NATIVE: namespaces.Ticketing, PYTHON: namespaces.Ticketing, ETCD: namespaces.Etcd}
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
 
 
-@dataclass(frozen=True, slots=True)
-class Trial:
-    """One fault on one system, in one round."""
+def batches(
+    rounds: int, faults: Sequence[str], systems: Sequence[str], size: int
+) -> list[list[Trial]]:
+    """Return all trials in batches of `size` faults, each on all systems.
 
-    number: int
-    fault: str
-    system: str
-
-    @property
-    def folder(self) -> str:
-        """The relative path of the trial's logs, and of its data."""
-        return f"round{self.number}/{self.fault}-{self.system}"
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """The result of one trial."""
-
-    seconds: float
-    is_ongoing: bool
-    """Whether grants were still missing at the end, which makes `seconds` a lower bound."""
-    lost: int
-
-    @classmethod
-    def of(cls, lines: Iterable[str], began: float, ended: float) -> Outcome:
-        """Evaluate the output of `cluster watch` between two Unix times."""
-        events = [(float(at), event) for at, event, *_ in map(str.split, lines)]
-        grants = sorted(at for at, event in events if event == "granted" and began < at < ended)
-        losses = [at for at, event in events if event == "lost" and at < ended]
-        if any(at < began for at in losses):
-            raise BenchError("a lock was lost before the fault: this machine is too busy")
-        gaps = [later - earlier for earlier, later in pairwise([began, *grants, ended])]
-        return cls(sum(gap for gap in gaps if gap > GAP_S_MIN), gaps[-1] > GAP_S_MIN, len(losses))
-
-    def __str__(self) -> str:
-        # Unix times are inexact as floats, and 31.9999999 s must read "over 32".
-        return f"over {int(self.seconds + 1e-3)}" if self.is_ongoing else f"{self.seconds:.1f}"
-
-
-def table(outcomes: Mapping[Trial, Outcome]) -> list[str]:
-    """Return the lines of the table."""
-    rounds = defaultdict(list)
-    for trial, outcome in outcomes.items():
-        rounds[trial.fault, trial.system].append(outcome)
-    lines = [
-        "| fault | Ticketing, s without grants | etcd, s without grants"
-        " | Ticketing, locks lost | etcd, locks lost |",
-        "| --- | --- | --- | --- | --- |",
+    The long faults come first, so that they delay few batches. The systems take turns to begin.
+    """
+    groups = []
+    for number, fault in product(range(1, rounds + 1), faults):
+        first = number % len(systems)
+        groups.append([Trial(number, fault, it) for it in (*systems[first:], *systems[:first])])
+    groups.sort(key=lambda group: -FAULTS[group[0].fault].watch_s)
+    return [
+        [trial for group in groups[at : at + size] for trial in group]
+        for at in range(0, len(groups), size)
     ]
-    for name, fault in FAULTS.items():
-        sides = [rounds[name, system] for system in SYSTEMS]
-        lost = (f"{sum(one.lost for one in side)} of {HOLDERS * len(side)}" for side in sides)
-        lines.append(f"| {' | '.join([fault.title, *map(_seconds, sides), *lost])} |")
-    return lines
 
 
-def _seconds(rounds: Sequence[Outcome]) -> str:
-    """Return the median and the range. Of two middle rounds, the worse one counts."""
-    texts = [str(one) for one in sorted(rounds, key=lambda one: (one.is_ongoing, one.seconds))]
-    middle = texts[len(texts) // 2]
-    return middle if texts[0] == texts[-1] else f"{middle} ({texts[0]}–{texts[-1]})"
+def run(plan: Plan, faults: Sequence[str], systems: Sequence[str], logs: Path) -> list[str]:
+    """Run the trials, print the report, and return the faults under which ticketingd did worse.
 
-
-def batches(rounds: int, size: int) -> list[list[Trial]]:
-    """Return all trials in batches. The long ones come first, so that they delay few batches."""
-    trials = [Trial(*each) for each in product(range(1, rounds + 1), FAULTS, SYSTEMS)]
-    trials.sort(key=lambda trial: -FAULTS[trial.fault].watch_s)
-    return [trials[at : at + size] for at in range(0, len(trials), size)]
-
-
-def run(plan: Plan, logs: Path) -> str:
-    """Run all trials and return the report. The folder `logs` receives it too, and every log."""
+    The folder `logs` receives the report, the outcomes as JSON, and every log.
+    """
     absent = [name for name in ("unshare", "strace", "go") if shutil.which(name) is None]
     if reason := network.missing() or (absent and f"install {' and '.join(absent)}"):
         raise BenchError(f"--only failures can't run here: {reason}")
     machine.check_disk(plan.disk)
-    print("bench: building etcd and the clients …", file=sys.stderr, flush=True)
+    print("bench: building the servers and the clients …", file=sys.stderr, flush=True)
     load.build_cluster_program()
-    etcd = load.build_etcd()
-    programs = {"ticketing": [plan.python, "-m", "ticketing_server"], "etcd": [etcd]}
+    programs = {PYTHON: [plan.python, "-m", "ticketing_server"]}
     where = machine.describe(plan.python, plan.disk)
-    where |= {"etcd": clusters.etcd_version(etcd), "rounds": str(plan.rounds), "logs": str(logs)}
+    if PYTHON in systems:
+        where["engine"] = servers.engine_version() or "missing"
+    if NATIVE in systems:
+        where[NATIVE] = daemon.version()
+        if not where[NATIVE]:
+            raise BenchError(daemon.MISSING)
+        programs[NATIVE] = [daemon.program()]
+    if ETCD in systems:
+        programs[ETCD] = [load.build_etcd()]
+        where[ETCD] = clusters.etcd_version(load.build_etcd())
     outcomes: dict[Trial, Outcome] = {}
-    busiest = 0.0
-    work = batches(plan.rounds, TRIALS_PER_CORE * len(os.sched_getaffinity(0)))
+    began, busiest = time.monotonic(), 0.0
+    work = batches(plan.rounds, faults, systems, len(os.sched_getaffinity(0)))
     for number, batch in enumerate(work, 1):
         print(f"failures {number}/{len(work)}: logs in {logs}", file=sys.stderr, flush=True)
         found, busy = _side_by_side(batch, programs, plan.disk, logs)
         outcomes |= found
         busiest = max(busiest, busy)
+    where |= {"rounds": str(plan.rounds), "duration": f"{time.monotonic() - began:.0f} s"}
     where["cpu_use"] = f"{busiest:.0%} in the busiest batch"
+    saved = {"machine": where, "failures": failure_table.as_json(outcomes)}
+    (logs / "table.json").write_text(json.dumps(saved, indent=1) + "\n", encoding="utf-8")
     if busiest > BUSY_MAX:
         where["cpu_use"] += "; THE MACHINE WAS TOO BUSY, so the times include waits for the CPU"
-    lines = [f"- {name.replace('_', ' ')}: {value}" for name, value in where.items()]
-    lines += ["", *table(outcomes)]
-    report = "\n".join(lines)
-    (logs / "table.md").write_text(report + "\n", encoding="utf-8")
-    return report
+    report = "\n".join([*table.facts(where), "", *failure_table.lines(outcomes), ""])
+    (logs / "table.md").write_text(report, encoding="utf-8")
+    print(f"{report}\nSaved as {logs / 'table.json'}")
+    return failure_table.worse_rows(outcomes)
 
 
 def _side_by_side(
@@ -199,7 +156,8 @@ def _run_trial(name: str, system: str, data: Path, logs: Path, program: Sequence
     print("ready", flush=True)
     input()
 
-    command = [str(load.CLUSTER_PROGRAM), "watch", f"-peer={system}", f"-burst={fault.burst}"]
+    peer = ETCD if system == ETCD else "ticketing"
+    command = [str(load.CLUSTER_PROGRAM), "watch", f"-peer={peer}", f"-burst={fault.burst}"]
     command += [
         f"-endpoints={','.join(nodes.clients)}",
         f"-holders={HOLDERS}",

@@ -29,6 +29,8 @@ class Plan:
     rounds: int
     seconds: float
     disk: Path
+    program: str = ""
+    """The program of the nodes that are compared with etcd, if they aren't Python nodes."""
 
 
 @dataclass(frozen=True, slots=True)

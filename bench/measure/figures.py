@@ -12,6 +12,7 @@ from measure import (
     clients,
     cluster_figures,
     command,
+    daemon_cluster_figures,
     daemon_figures,
     disk_figures,
     hand_off_figures,
@@ -190,6 +191,7 @@ FIGURES: tuple[Figure, ...] = (
     *daemon_figures.FIGURES,
     *disk_figures.FIGURES,
     *cluster_figures.FIGURES,
+    *daemon_cluster_figures.FIGURES,
     *clients.figures(),
     command.FIGURE,
     _cpu_figure(

@@ -67,7 +67,7 @@ class Nodes:
 
 
 class Ticketing(Nodes):
-    """Three `ticketing-server` processes."""
+    """Three processes of `ticketing-server` or `ticketingd`."""
 
     def _options(self, slot: int, data: Path) -> list[str]:
         members = (f"{self.names[each]}:{PEER_PORT}/{self.clients[each]}" for each in SLOTS)

@@ -6,9 +6,11 @@ import json
 import re
 import textwrap
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from measure import table
+from measure import failure_table, table
+from measure.failure_table import Outcome, Trial
 from measure.figure import OURS, Result, Round, longest_ms, requests_per_s
 from measure.figures import FIGURES
 from measure.servers import BenchError
@@ -18,23 +20,54 @@ from tools.site import chart
 PICTURE = chart.CHART.relative_to(ROOT)
 PAGE = chart.RESULTS.relative_to(ROOT)
 README = Path("README.md")
+#: The tables that may come from a run of their own. All others share one description of the
+#: machine, and the README's claims and chart draw on them, so they are published together.
+SEPARATE = ("memory", "disk", *(it for it in table.PAGE if it.startswith("ticketingd-cluster")))
 
 
-def read(paths: Sequence[Path]) -> tuple[dict[str, str], list[Result]]:
-    """Return the first run's description and the page's rows. Later files replace earlier rows."""
-    machines = []
-    rounds: dict[str, list[Round]] = {}
-    for path in paths:
+@dataclass
+class Saved:
+    """The contents of saved runs. Later files replace the rows of earlier ones."""
+
+    machines: list[dict[str, str]] = field(default_factory=list)
+    """The description of each run that has rows other than failures."""
+    rounds: dict[str, list[Round]] = field(default_factory=dict)
+    failures: dict[Trial, Outcome] = field(default_factory=dict)
+    failure_notes: list[str] = field(default_factory=list)
+
+    def add(self, path: Path) -> None:
+        """Read one more file."""
         try:
             saved = json.loads(path.read_text(encoding="utf-8"))
-            machines.append(saved["machine"])
-            rounds |= {figure["name"]: figure["rounds"] for figure in saved["figures"]}
+            if "failures" in saved:
+                new = failure_table.from_json(saved["failures"])
+                cells = {(trial.fault, trial.system) for trial in new}
+                old = self.failures.items()
+                self.failures = {t: it for t, it in old if (t.fault, t.system) not in cells} | new
+                note = "Rounds: {rounds}. Duration: {duration}. CPU use: {cpu_use}."
+                self.failure_notes.append(note.format_map(saved["machine"]))
+            else:
+                self.machines.append(saved["machine"])
+                self.rounds |= {figure["name"]: figure["rounds"] for figure in saved["figures"]}
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise BenchError(f"{path} is not the JSON file of a saved run: {error}") from error
-    figures = [figure for figure in FIGURES if figure.table in table.PAGE]
-    if absent := [figure.name for figure in figures if figure.name not in rounds]:
-        raise BenchError(f"rows are missing; add the file of a run with --only {' '.join(absent)}")
-    return machines[0], [Result(figure, rounds[figure.name]) for figure in figures]
+
+    def results(self) -> list[Result]:
+        """Return the page's rows. Raise BenchError if they would replace only part of a table."""
+        figures = [figure for figure in FIGURES if figure.table in table.PAGE]
+        parts = {row.name: row.table if row.table in SEPARATE else "" for row in figures}
+        given = {parts[name] for name in self.rounds if name in parts}
+        if absent := [name for name in parts if parts[name] in given and name not in self.rounds]:
+            options = f"--only {' '.join(absent)}"
+        elif self.failures and (absent := failure_table.missing_cells(self.failures)):
+            options = f"--only failures --faults {' '.join(absent)}"
+        elif given or self.failures:
+            return [
+                Result(row, self.rounds[row.name]) for row in figures if row.name in self.rounds
+            ]
+        else:
+            raise BenchError("none of the saved rows belongs on the benchmark page")
+        raise BenchError(f"rows are missing; add the file of a run with {options}")
 
 
 def filled(page: str, blocks: Mapping[str, Sequence[str]]) -> str:
@@ -82,12 +115,23 @@ def headline(results: Sequence[Result]) -> list[str]:
 
 
 def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
-    """Update the page, the README and the chart. After an error, none of them has changed."""
-    machine, results = read(paths)
-    blocks = {name: table.lines(name, results, with_goals=False) for name in table.PAGE}
-    blocks["machine"] = table.facts(machine)
-    page = filled((root / PAGE).read_text("utf-8"), blocks)
-    readme = filled((root / README).read_text("utf-8"), {"headline": headline(results)})
-    for path, text in {PAGE: page, README: readme, PICTURE: chart.draw(page)}.items():
+    """Update the tables that the files cover, with the README and the chart if they depend on them.
+
+    After an error, no file has changed.
+    """
+    saved = Saved()
+    for path in paths:
+        saved.add(path)
+    results = saved.results()
+    names = {result.figure.table for result in results}
+    blocks = {name: table.lines(name, results, with_goals=False) for name in names}
+    if saved.failures:
+        blocks["failures"] = [*failure_table.lines(saved.failures), "", *saved.failure_notes]
+    texts = {PAGE: filled((root / PAGE).read_text("utf-8"), blocks)}
+    if names - set(SEPARATE):
+        texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(saved.machines[0])})
+        texts[README] = filled((root / README).read_text("utf-8"), {"headline": headline(results)})
+        texts[PICTURE] = chart.draw(texts[PAGE])
+    for path, text in texts.items():
         (root / path).write_text(text, "utf-8")
         print(f"{path}: written")

@@ -86,6 +86,16 @@ def _goal(result: Result) -> str:
 
 _LATENCY = {"p50 ms": _both(p50_ms), "p99 ms": _both(p99_ms)}
 _RATE = {"requests/s": _both(requests_per_s), **_LATENCY}
+_THROUGHPUT = {"peer": _peer, **_RATE, "ratio of requests/s": _ratio()}
+_ARRIVALS = {"peer": _peer, **_RATE, "ratio of p50": _ratio(), "ratio of p99": _ratio(p99_ms)}
+_CONTENDED = {
+    "peer": _peer,
+    "grants/s": _both(requests_per_s),
+    **_LATENCY,
+    "longest wait, ms": _both(longest_ms),
+    "ratio of grants/s": _ratio(),
+    "ratio of longest waits": _ratio(longest_ms),
+}
 #: The columns of the benchmark page's tables. A plain run measures the rows of these tables.
 PAGE: dict[str, dict[str, Cell]] = {
     "server": {
@@ -114,22 +124,17 @@ PAGE: dict[str, dict[str, Cell]] = {
         "peak MB": _both(itemgetter("mb")),
         "ratio of requests/s": _ratio(),
     },
-    "contended": {
-        "one key, 8 callers": _title,
-        "peer": _peer,
-        "grants/s": _both(requests_per_s),
-        **_LATENCY,
-        "longest wait, ms": _both(longest_ms),
-        "ratio of grants/s": _ratio(),
-        "ratio of longest waits": _ratio(longest_ms),
-    },
-    "cluster": {"three nodes": _title, "peer": _peer, **_RATE, "ratio of requests/s": _ratio()},
-    "arrivals": {
-        "three nodes": _title,
-        "peer": _peer,
-        **_RATE,
-        "ratio of p50": _ratio(),
-        "ratio of p99": _ratio(p99_ms),
+    "contended": {"one key, 8 callers": _title, **_CONTENDED},
+    "cluster": {"three nodes": _title, **_THROUGHPUT},
+    "arrivals": {"three nodes": _title, **_ARRIVALS},
+    "ticketingd-cluster": {"load": _title, **_THROUGHPUT},
+    "ticketingd-cluster-arrivals": {"load": _title, **_ARRIVALS},
+    "ticketingd-cluster-contended": {"one key, 8 callers": _title, **_CONTENDED},
+    "ticketingd-cluster-memory": {
+        "three `ticketingd` under 50 × 64": _title,
+        "requests/s": _median(requests_per_s),
+        "leader, peak MB": _ours(itemgetter("leader_mb")),
+        "largest follower, peak MB": _ours(itemgetter("follower_mb")),
     },
     "pipelined": {
         "load": _title,

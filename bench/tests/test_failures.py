@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from measure.failures import Outcome, Trial, batches, table
+from measure import failure_table
+from measure.failure_table import Outcome, Trial, is_worse
+from measure.failures import SYSTEMS, batches
 from measure.faults import FAULTS, dns_answer
 from measure.servers import BenchError
 
@@ -39,21 +41,57 @@ def test_only_locks_that_are_lost_during_the_watch_count() -> None:
         Outcome.of([f"{BEGAN - 1} lost bench/held/0"], BEGAN, ENDED)
 
 
+def outcomes_of(*systems: str) -> dict[Trial, Outcome]:
+    work = batches(3, list(FAULTS), systems, 8)
+    return {trial: Outcome(32, True, 12) for batch in work for trial in batch}
+
+
 def test_a_row_has_the_median_and_range_of_each_system_and_all_lost_locks() -> None:
-    outcomes = {trial: Outcome(32, True, 12) for batch in batches(3, 8) for trial in batch}
     rounds = (Outcome(5.5, True, 2), Outcome(7, False, 1), Outcome(0.5, False, 0))
-    outcomes |= {Trial(number, "killed", "etcd"): one for number, one in enumerate(rounds, 1)}
-    lines = table(outcomes)
-    assert len(lines) == 2 + len(FAULTS)
-    assert lines[2] == "| the leader is killed | over 32 | 7.0 (0.5–over 5) | 36 of 36 | 3 of 36 |"
+    killed = {Trial(number, "killed", "python"): one for number, one in enumerate(rounds, 1)}
+    table = failure_table.lines(outcomes_of(*SYSTEMS) | killed)
+    assert len(table) == 2 + len(FAULTS)
+    assert table[2] == (
+        "| the leader is killed | over 32 | 7.0 (0.5–over 5) | over 32"
+        " | 36 of 36 | 3 of 36 | 36 of 36 | WORSE |"
+    )
+    assert all(row.endswith("| no worse |") for row in table[3:])
 
 
-def test_every_trial_runs_once_and_the_long_ones_share_a_batch() -> None:
-    work = batches(3, 7)
+def test_a_verdict_needs_both_servers() -> None:
+    assert failure_table.lines(outcomes_of("ticketingd", "python"))[2].endswith("| no worse |")
+    assert failure_table.lines(outcomes_of("ticketingd", "etcd"))[2].endswith("| 36 of 36 |")
+
+
+def pauses(*seconds: float, ongoing: bool = False, lost: int = 0) -> list[Outcome]:
+    return [Outcome(each, ongoing, lost) for each in seconds]
+
+
+@pytest.mark.parametrize(
+    ("native", "python", "worse"),
+    [
+        (pauses(1.0, 1.44, 9.0), pauses(1.2, 1.3, 1.4), False),
+        (pauses(1.0, 1.46, 1.5), pauses(1.2, 1.3, 1.4), True),
+        (pauses(0.4, 0.4, 0.4, lost=1), pauses(1.2, 1.3, 1.4), True),
+        (pauses(0.4, ongoing=True), pauses(1.4), True),
+        (pauses(20), pauses(5, ongoing=True), False),
+        (pauses(32, ongoing=True), pauses(31.5, ongoing=True), False),
+        (pauses(32, ongoing=True), pauses(0.3, ongoing=True), True),
+    ],
+)
+def test_a_row_is_worse_if_its_median_is_beyond_the_range_of_the_python_nodes(
+    native: list[Outcome], python: list[Outcome], worse: bool
+) -> None:
+    assert is_worse(native, python) is worse
+
+
+def test_every_trial_runs_once_and_beside_the_same_fault_on_the_other_systems() -> None:
+    work = batches(3, list(FAULTS), list(SYSTEMS), 3)
     folders = [trial.folder for batch in work for trial in batch]
-    assert len(folders) == len(set(folders)) == 3 * 2 * len(FAULTS)
-    assert max(map(len, work)) == 7
-    assert [trial.fault for trial in work[0]].count("dns") == 6
+    assert len(folders) == len(set(folders)) == 3 * len(SYSTEMS) * len(FAULTS)
+    assert all(len({(trial.number, trial.fault) for trial in batch}) == 3 for batch in work)
+    assert {trial.fault for trial in work[0]} == {"dns"}
+    assert {trial.system for trial in work[0][::3]} == set(SYSTEMS)
 
 
 @pytest.mark.parametrize(("kind", "address"), [(1, b"\x0a\0\0\7"), (28, b"")])

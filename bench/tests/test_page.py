@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from measure import page, table
+from measure import failure_table, page, table
+from measure.failure_table import Outcome, Trial
+from measure.faults import FAULTS
 from measure.figure import BEST, OURS, Result
 from measure.figures import FIGURES
 from measure.servers import BenchError
@@ -22,6 +24,7 @@ FILES = (page.PAGE, page.README, page.PICTURE)
 def side(speed: float) -> dict[str, Any]:
     """Return every kind of measurement, for a side that is `speed` times as fast as the peer."""
     costs = ("server_cpu_us_per_request", "cpu_us", "cpu_ms", "mb", "idle_mb")
+    costs += ("leader_mb", "follower_mb")
     return {
         **dict.fromkeys(("requests_per_s", "pairs_per_s"), 1000 * speed),
         **dict.fromkeys(costs, 1 / speed),
@@ -37,6 +40,18 @@ def save(path: Path, speed: float, *names: str) -> Path:
         if not names or row.name in names
     ]
     path.write_text(json.dumps(table.as_json({"cpu": f"model {speed}"}, results)))
+    return path
+
+
+def save_failures(path: Path, seconds: float, *faults: str) -> Path:
+    """Save a run of the named faults, or of all, without etcd."""
+    outcomes = {
+        Trial(1, fault, system): Outcome(pause, False, 0)
+        for fault in faults or FAULTS
+        for system, pause in (("ticketingd", seconds), ("python", 2))
+    }
+    where = {"rounds": "1", "duration": "9 s", "cpu_use": "5%"}
+    path.write_text(json.dumps({"machine": where, "failures": failure_table.as_json(outcomes)}))
     return path
 
 
@@ -82,11 +97,33 @@ def test_a_further_file_replaces_its_rows(root: Path) -> None:
     assert "| 1 caller | etcd | 4,000 / 1,000 |" in texts(root)[0]
 
 
+def test_a_run_of_some_tables_replaces_only_those(root: Path) -> None:
+    before = texts(root)
+    names = [row.name for row in ROWS if row.name.startswith("ticketingd-cluster-")]
+    page.publish([save(root / "two.json", 2, *names)], root)
+    after = texts(root)
+    changed = set(after[0].splitlines()) - set(before[0].splitlines())
+    assert len(changed) == len(names)
+    assert any(
+        row.startswith("| three `ticketingd`, 8 callers | etcd | 2,000 /") for row in changed
+    )
+    assert after[1:] == before[1:]
+
+
+def test_failures_are_published_and_a_further_file_replaces_its_faults(root: Path) -> None:
+    page.publish([save_failures(root / "a", 1), save_failures(root / "b", 3, "frozen")], root)
+    assert "| the leader is killed | 1.0 | 2.0 | 0 of 12 | 0 of 12 | no worse |" in texts(root)[0]
+    assert "| the leader is frozen | 3.0 | 2.0 | 0 of 12 | 0 of 12 | WORSE |" in texts(root)[0]
+
+
 def test_a_bad_file_or_page_changes_nothing(root: Path) -> None:
     (root / page.README).write_text("no markers")
     before = texts(root)
     for path, error in (
         (save(root / "part.json", 2, "cluster-8"), "rows are missing.* cluster-1 cluster-64 "),
+        (save(root / "one.json", 2, "ticketingd-cluster-8"), "missing.* ticketingd-cluster-1 "),
+        (save_failures(root / "killed.json", 1, "killed"), "missing.* --faults frozen cut-off "),
+        (save(root / "none.json", 2, "durable"), "none of the saved rows"),
         (root / page.PAGE, "is not the JSON file of a saved run"),
         (save(root / "two.json", 2), "lacks the lines <!-- run: headline -->"),
     ):
