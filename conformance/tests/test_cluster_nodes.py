@@ -1,11 +1,15 @@
-"""Tests how the harness finds the leader and determines a test's system requirements."""
+"""Tests how the harness finds the leader, mixes nodes, and determines what a test needs."""
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 
-from ticketing_conformance.cluster.nodes import View, leader_of
+import pytest
+from ticketing_conformance.cluster.nodes import NATIVE, PYTHON, Cluster, Plan, View, leader_of
+from ticketing_conformance.results import Result
 from ticketing_conformance.script.cases import machine_needs, parse_cases
+from ticketing_server.testing import ServerBroken
 
 FOLLOWS = View(
     is_leader=False, has_leader=True, term=3, applied=9, commit=9, voters=3, is_voter=True
@@ -27,6 +31,30 @@ def test_a_leader_of_an_older_term_does_not_know_yet():
 def test_without_a_leader_there_is_none():
     assert leader_of({0: FOLLOWS}) is None
     assert leader_of({}) is None
+
+
+@pytest.mark.parametrize(
+    ("slots", "leader", "kinds"),
+    [(3, NATIVE, "npp"), (3, PYTHON, "pnn"), (5, NATIVE, "nnppp"), (5, PYTHON, "ppnnn")],
+)
+def test_the_leaders_kind_is_the_minority_of_a_mixed_cluster(slots, leader, kinds):
+    plan = Plan(slots).mixed(("ticketingd",), leader)
+    programs = [plan.program_of.get(slot, plan.program) for slot in range(slots)]
+    assert "".join("n" if program else "p" for program in programs) == kinds
+
+
+def test_a_cluster_that_only_claims_to_be_mixed_is_refused():
+    with (
+        closing(Cluster(Plan().mixed((), PYTHON))) as cluster,
+        pytest.raises(ServerBroken, match="doesn't have both kinds of node"),
+    ):
+        cluster.wait_whole()
+
+
+def test_the_command_that_repeats_a_case_chooses_the_same_servers():
+    options = "--daemon=ticketingd --leader=native"
+    result = Result("cluster/a", "cluster", "together", "failed", server_options=options)
+    assert result.again == f'python -m ticketing_conformance {options} --case "cluster/a"'
 
 
 def test_what_cases_need_of_the_machine():

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 from dataclasses import dataclass, field
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,7 @@ from ticketing_conformance.adapters.languages import (
 )
 from ticketing_conformance.adapters.process import AdapterBroken, Hello
 from ticketing_conformance.cluster.machine import lacks
+from ticketing_conformance.cluster.nodes import KINDS
 from ticketing_conformance.expectations import BadExpectation, load_expectations, stale
 from ticketing_conformance.mixed import CLUSTER_SUITE
 from ticketing_conformance.plugin import DAEMON, EXPECTATIONS_DIR, matches_case
@@ -101,6 +103,11 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
         help="start this ticketingd instead of the reference server",
     )
     parser.add_argument(
+        "--leader",
+        choices=KINDS,
+        help="with --daemon: mix both servers in each cluster, and make this kind lead",
+    )
+    parser.add_argument(
         "--with-server",
         action="store_true",
         help="leave out the cases that start no real server",
@@ -141,6 +148,10 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
         parser.error(
             "--server works only with the server suite; other suites start their own servers"
         )
+    if options.leader and not options.daemon:
+        parser.error("--leader needs --daemon, the ticketingd to mix with the reference server")
+    if options.leader and find_spec("grpc") is None:
+        parser.error("--leader needs gRPC to move the lead; install ticketing-server[admin]")
     if options.daemon:
         if options.server or options.mutants or options.mutant:
             parser.error("--daemon can't be combined with --server or --mutants")
@@ -389,6 +400,7 @@ def main(arguments: list[str]) -> int:
                     "kaitai": parser,
                     "soak": options.soak,
                     "daemon": options.daemon,
+                    "leader": options.leader or "",
                     "lacks": lacking,
                 }
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 import json
+import shlex
 import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -42,7 +43,9 @@ class State:
         self.results_path = Path(told["results"])
         parser = KaitaiParser(Path(told["kaitai"])) if told["kaitai"] else None
         daemon: str = told["daemon"]
-        servers = ServerPool([daemon] if daemon else None)
+        servers = ServerPool([daemon] if daemon else None, told["leader"])
+        options = (f"--{name}={told[name]}" for name in ("daemon", "leader") if told[name])
+        self.server_options = shlex.join(options)
         self.tools = Tools(AdapterPool(), servers, parser, soak=told["soak"])
         self._excluded = load_expectations(EXPECTATIONS_DIR, DAEMON) if daemon else []
         self.lacks: dict[str, str] = told["lacks"]
@@ -107,6 +110,7 @@ class TestItem(pytest.Item):
         result.seconds = round(time.monotonic() - started, 3)
         result.id, result.suite, result.column = test.id, test.suite, test.column
         result.about, result.requirements = test.about, list(test.requirements)
+        result.server_options = self._state.server_options
         entries = self._state.entries(test.client)
         # If this machine can't run the test, the skip doesn't have to be listed in the expectations
         # file. `__main__` reports why the test was skipped.
@@ -240,6 +244,7 @@ def pytest_runtest_makereport(
         reason=judged.reason,
         requirements=requirements,
         seconds=round(call.duration, 3),
+        server_options=state.server_options,
     )
     if judged.outcome != report.outcome:
         report.outcome = judged.outcome  # type: ignore[assignment]

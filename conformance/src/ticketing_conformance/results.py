@@ -53,15 +53,18 @@ class Result:
 
     They are checked with Wireshark, but left out of the report.
     """
+    server_options: str = ""
+    """The harness's options that chose the servers, quoted for a shell."""
 
     @property
     def again(self) -> str:
         """The command that reruns this test."""
+        harness = f"python -m ticketing_conformance {self.server_options}".rstrip()
         if self.suite == SERVER_SUITE:
             test = self.id.rpartition(".")[2]
-            return f"python -m ticketing_conformance --suite server -k {test}"
+            return f"{harness} --suite server -k {test}"
         only = "" if self.suite in TOGETHER else f" --only {client_of(self.column)}"
-        return f'python -m ticketing_conformance{only} --case "{self.id}"'
+        return f'{harness}{only} --case "{self.id}"'
 
     def to_json(self) -> str:
         """Convert the result to JSON, so that a worker can send it to the main process."""

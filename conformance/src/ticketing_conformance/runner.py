@@ -331,6 +331,7 @@ class Run:
             reasons.append(", ".join(wrong))
         if step.verb == "open" and answer.fields.get("kind") == "connection":
             took_ms = answer.fields["took_ms"]
+            assert isinstance(took_ms, int)
             self.outcome.ran_out_of_connect_time = took_ms >= CLIENT_CONNECT_TIMEOUT_MS
         raise StepFailed(f"got {answer.text()}: {'; or '.join(reasons)}")
 

@@ -8,8 +8,10 @@ import signal
 import tempfile
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import TypeVar
 
 from ticketing_server.testing import ServerBroken, free_ports, start_together
 
@@ -21,9 +23,13 @@ from ticketing_conformance.time_scale import TIME_SCALE
 
 POLL_SECONDS = 0.02
 LEADER_SECONDS = 20.0 * TIME_SCALE
+TRANSFER_AGAIN_SECONDS = 1.0
+NATIVE, PYTHON = KINDS = ("native", "python")
+"""The kinds of node: ticketingd, and the Python server with either lock table."""
 CLUSTER_SECRET = "cluster-secret-of-the-harness"
 # These ports are always free, because each network namespace has its own set of ports.
 PEER_PORT, CLIENT_PORT, V3_PORT, HTTP_PORT = 7000, 5225, 5226, 5228
+_Found = TypeVar("_Found")
 
 
 @dataclass(frozen=True)
@@ -37,6 +43,7 @@ class View:
     commit: int
     voters: int
     is_voter: bool
+    kind: str = PYTHON
 
 
 @dataclass(frozen=True)
@@ -58,6 +65,17 @@ class Plan:
     """The command that starts a node. If empty, the installed server is used."""
     program_of: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
     """The commands of single nodes, keyed by slot. These override `program`."""
+    leader: str = ""
+    """If set, the cluster must have both kinds of node, and `wait_whole` makes this kind lead."""
+
+    def mixed(self, daemon: tuple[str, ...], leader: str) -> Plan:
+        """Return this plan with both kinds of node. `daemon` is the command of ticketingd.
+
+        The leader's kind is in the minority, so every commit needs a node of the other kind.
+        """
+        first, others = (daemon, ()) if leader == NATIVE else ((), daemon)
+        minority = dict.fromkeys(range(self.slots // 2), first)
+        return replace(self, program=others, program_of=minority, leader=leader)
 
 
 def now_ns() -> int:
@@ -109,6 +127,10 @@ class Cluster:
         disk = self.disks.get(slot)
         return (disk.path if disk else self._folder) / f"data-{slot}"
 
+    def _admin(self, slot: int) -> str:
+        # A Unix socket needs no secret, and can be reached from outside a network namespace.
+        return f"unix:{self._folder / f'admin-{slot}'}"
+
     def _flags(self, slot: int, own: tuple[str, ...]) -> list[str]:
         members = ",".join(
             f"{peer}/{client}" for peer, client in zip(self._peers, self.clients, strict=True)
@@ -120,6 +142,7 @@ class Cluster:
             f"--slot={slot}",
             f"--cluster={members}",
             *([f"--listen-v3={self.v3[slot]}"] if self.plan.listen_v3 else []),
+            *([f"--admin-listen={self._admin(slot)}"] if self.plan.leader else []),
             *common,
             *own,
         ]
@@ -208,6 +231,7 @@ class Cluster:
             commit=total(found, "ticketing_raft_commit_index"),
             voters=total(found, "ticketing_raft_voters"),
             is_voter=total(found, "ticketing_raft_is_voter") == 1,
+            kind=NATIVE if total(found, "ticketing_build_info", '"ticketingd"') else PYTHON,
         )
 
     def state(self, slot: int) -> tuple[int, str]:
@@ -231,15 +255,39 @@ class Cluster:
 
     def leader(self, seconds: float = LEADER_SECONDS) -> int:
         """Wait until the cluster has a leader, and return the leader's slot."""
-        found = self.wait(leader_of, seconds, "the cluster has no leader")
-        assert found is not None
-        return found
+        return self.wait(leader_of, seconds, "the cluster has no leader")
 
     def wait_whole(self, seconds: float = LEADER_SECONDS) -> None:
-        """Wait until every node is a voter, knows who the leader is, and has caught up."""
+        """Wait until every node is a voter, knows who the leader is, and has caught up.
+
+        If the plan names the leader's kind, also move the lead to a node of that kind.
+        """
+        deadline = time.monotonic() + seconds
+        views = self._wait_caught_up(seconds)
+        if not self.plan.leader:
+            return
+        if {view.kind for view in views.values()} != set(KINDS):
+            raise ServerBroken(f"the cluster doesn't have both kinds of node: {views}")
+        # Only mixed clusters need gRPC, which takes a while to import.
+        from ticketing_conformance.cluster.leading import transfer
+
+        wanted = [slot for slot, view in views.items() if view.kind == self.plan.leader]
+        refusal = ""
+        while (leader := leader_of(views)) not in wanted:
+            if time.monotonic() > deadline:
+                raise ServerBroken(
+                    f"no {self.plan.leader} node leads after {seconds:g} s: {refusal}{self.tail()}"
+                )
+            assert leader is not None
+            refusal = transfer(self._admin(leader), wanted[0])
+            with suppress(ServerBroken):
+                self.wait(lambda now: leader_of(now) in wanted or None, TRANSFER_AGAIN_SECONDS, "")
+            views = self._wait_caught_up(seconds)
+
+    def _wait_caught_up(self, seconds: float) -> Mapping[int, View]:
         committed = max((view.commit for view in self.views().values()), default=0)
 
-        def is_whole(views: Mapping[int, View]) -> int | None:
+        def is_whole(views: Mapping[int, View]) -> Mapping[int, View] | None:
             leader = leader_of(views)
             if leader is None or len(views) < self.plan.slots:
                 return None
@@ -252,13 +300,13 @@ class Cluster:
                 and view.applied >= committed
                 for view in views.values()
             )
-            return leader if fits else None
+            return views if fits else None
 
-        self.wait(is_whole, seconds, "not all nodes are voters that have caught up")
+        return self.wait(is_whole, seconds, "not all nodes are voters that have caught up")
 
     def wait(
-        self, ready: Callable[[Mapping[int, View]], int | None], seconds: float, what: str
-    ) -> int:
+        self, ready: Callable[[Mapping[int, View]], _Found | None], seconds: float, what: str
+    ) -> _Found:
         """Poll the nodes' states until `ready` returns a result, and return that result.
 
         Raise ServerBroken if there is no result after `seconds`. The error message begins with

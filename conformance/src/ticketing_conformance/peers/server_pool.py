@@ -16,10 +16,12 @@ class ServerPool:
     """A per-process pool of idle servers. Only servers on ephemeral ports are reused.
 
     `program` is the command that starts the server under test. It defaults to the installed server.
+    If `leader` is set, clusters mix that program with the installed server (see `Plan.leader`).
     """
 
-    def __init__(self, program: Sequence[str] | None = None) -> None:
+    def __init__(self, program: Sequence[str] | None = None, leader: str = "") -> None:
         self.program = program
+        self.leader = leader
         self._idle: dict[_Key, RealServer] = {}
         self._keys: dict[int, _Key] = {}
 

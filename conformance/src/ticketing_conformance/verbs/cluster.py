@@ -126,6 +126,8 @@ class ClusterVerbs:
             disks=disks,
             program=tuple(self._pool.program or ()),
         )
+        if self._pool.leader:
+            plan = plan.mixed(plan.program, self._pool.leader)
         cluster = Cluster(plan)
         self._context.closers.append(cluster.close)
         self.clusters[name] = cluster
