@@ -146,8 +146,9 @@ class ClusterDriver:
         cluster = self.settings.cluster
         if cluster is not None and keys is not None:
             place = PeerSettings(
-                self._identity.node_id, cluster.slot, cluster.peers, console_address
-            )
+                self._identity.node_id, cluster.slot, cluster.peers, console_address,
+                serves_version_3=bool(self.settings.listen_v3),
+            )  # fmt: skip
             self.peers = Peers(place, keys, self)
             await self.peers.start(bound)
             self.watch.peers = self.peers

@@ -68,6 +68,8 @@ class Hello(NamedTuple):
     """The node's HTTP address, if it has one. A card may end before this field."""
     extras: CardExtras | None = None
     """A card may end before this field too."""
+    serves_version_3: bool | None = None
+    """Whether the node listens for version 3 clients, or None if its release doesn't say."""
 
     def opening(self) -> bytes:
         """Return the body of a HELLO frame. The frame doesn't reveal this node's identity."""
@@ -85,7 +87,9 @@ class Hello(NamedTuple):
             return card
         grace_ms, succession, is_alone = self.extras
         card += _GRACE.pack(grace_ms) + succession.encode()
-        return card if is_alone is None else card + bytes([is_alone])
+        if is_alone is None:
+            return card
+        return card + bytes(it for it in (is_alone, self.serves_version_3) if it is not None)
 
     def peer_hello(self) -> PeerHello:
         """Return the part that the receiving node needs."""
@@ -156,17 +160,18 @@ def decode_card(opening: Opening, card: bytes) -> Hello:
         opening.channel, opening.pair, opening.nonce, node_id, run, slot, slots, is_empty,
         card[_CARD.size : at], card[at : at + address_bytes], (low, high), opening.versions,
         wanted_slot, optional[1 : 1 + optional[0]] if optional else b"",
-        _decode_extras(optional[1 + optional[0] :]) if optional else None,
+        *_decode_end(optional[1 + optional[0] :] if optional else b""),
     )  # fmt: skip
 
 
-def _decode_extras(data: bytes) -> CardExtras | None:
+def _decode_end(data: bytes) -> tuple[CardExtras | None, bool | None]:
+    """Decode the fields of a card that follow the console's address."""
     try:
         succession = Succession.decode(data[_GRACE.size :])
     except ValueError:
-        return None
-    rest = data[_GRACE.size + len(succession.encode()) :]
-    return CardExtras(_GRACE.unpack_from(data)[0], succession, bool(rest[0]) if rest else None)
+        return None, None
+    flags = map(bool, data[_GRACE.size + len(succession.encode()) :])
+    return CardExtras(_GRACE.unpack_from(data)[0], succession, next(flags, None)), next(flags, None)
 
 
 def mismatch(own: Hello, peer: Hello) -> tuple[str, str] | None:

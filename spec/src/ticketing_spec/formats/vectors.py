@@ -247,7 +247,7 @@ def _frames(formats: Formats) -> Iterator[Example]:
     yield "cab426a", "handshake", _handshake(formats, 1, {})
     yield "e7edcf54", "handshake", _handshake(formats, 2, console)
     yield "newer", "handshake", _handshake(formats, 2, console | extras)
-    newest = {"extras": extras["extras"] | {"is_alone": True}}
+    newest = {"extras": extras["extras"] | {"is_alone": True}, "serves_version_3": False}
     yield "newest", "handshake", _handshake(formats, 2, console | newest)
 
 

@@ -51,6 +51,7 @@ class PeerSettings:
     addresses: tuple[Address, ...]
     """The address on which each node accepts peer connections, indexed by slot."""
     console_address: bytes = b""
+    serves_version_3: bool = False
 
 
 @dataclass(slots=True)

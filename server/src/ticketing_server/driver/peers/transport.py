@@ -234,7 +234,7 @@ class Peers:
             channel, pair, os.urandom(NONCE_BYTES), settings.node_id, self._run_number,
             settings.slot, len(settings.addresses), own.is_empty, own.cluster_id,
             own.client_address, own.versions, console_address=settings.console_address,
-            extras=own.extras,
+            extras=own.extras, serves_version_3=settings.serves_version_3,
         )  # fmt: skip
 
     async def _dial_on(self, slot: int) -> None:
