@@ -5,6 +5,9 @@
 mod admin_checks;
 #[path = "../fuzz/checks.rs"]
 mod checks;
+#[path = "../fuzz/peer_checks.rs"]
+mod peer_checks;
+mod peer_vectors;
 
 /// Yield `valid` with up to three bytes changed, inserted or removed. The sequence is always the same.
 fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> + '_ {
@@ -36,6 +39,28 @@ fn the_handshake_and_what_follows() {
         let valid = [&[0x85][..], &hello, &set, more, b"P\0\x0812345678"].concat();
         let welcomed = mutations(&valid, 5_000).filter(|data| checks::handshake(data)).count();
         assert!((1_000..4_900).contains(&welcomed), "{welcomed} were welcomed");
+    }
+}
+
+#[test]
+fn the_frames_of_peers() {
+    for (id, wire, _) in peer_vectors::named("frame/") {
+        // Without its header, so that the check gives it a fitting one.
+        let valid = [&[0x85], &wire[8..], b"more"].concat();
+        mutations(&valid, 2_000).for_each(|data| _ = peer_checks::frames(&data[..data.len().saturating_sub(4)]));
+        let whole = [&[0x05][..], &wire, &wire].concat();
+        let read = mutations(&whole, 500).filter(|data| peer_checks::frames(data) == 2).count();
+        assert!((100..300).contains(&read), "{id}: {read} were read");
+    }
+}
+
+#[test]
+fn the_handshake_of_peers() {
+    for (id, wire, _) in peer_vectors::named("handshake/") {
+        let card = &peer_vectors::split(&wire)[4].1[32..];
+        let admitted = mutations(card, 2_000).filter(|card| peer_checks::card(card)).count();
+        assert!((500..1_950).contains(&admitted), "{id}: {admitted} were admitted");
+        mutations(&[&[0x05][..], &wire].concat(), 500).for_each(|data| _ = peer_checks::frames(&data));
     }
 }
 

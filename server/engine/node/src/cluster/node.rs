@@ -43,6 +43,9 @@ const TWO: &str = "a node of another cluster answers at a peer's address, and ne
 const SNAPSHOT_REJECTED: &str = "the snapshot from this peer was rejected";
 const TOO_OLD: &str = "the table version has risen, and this peer doesn't support it";
 
+/// What is in a snapshot file, or why it can't be used.
+pub type ReadSnapshot = Result<(Snapshot, Replica), String>;
+
 /// What a node gets from its process.
 pub struct Surroundings {
     pub limits: Limits,
@@ -152,19 +155,29 @@ impl<S> ClusterNode<S> {
         self.raft.receiving(node_id);
     }
 
+    /// Return whether this node needs an offered snapshot, and has disk space for it.
+    pub fn needs_snapshot(&self, message: &Message) -> bool {
+        !self.raft.is_full && matches!(&message.body, Body::InstallSnapshot(it) if it.snapshot.index > self.raft.commit)
+    }
+
     /// Handle an `InstallSnapshot` whose file has been fully received.
     pub fn step_snapshot(&mut self, message: &Message, file: File, now: u64) {
+        self.step_read_snapshot(message, file, None, now);
+    }
+
+    /// Like `step_snapshot`. `read` is the result of `snapshot_file::read`, if another thread has called that.
+    pub fn step_read_snapshot(&mut self, message: &Message, file: File, read: Option<ReadSnapshot>, now: u64) {
         let Body::InstallSnapshot(offer) = &message.body else { return };
         if self.raft.is_full {
             self.refused_while_full.insert(message.sender);
         }
-        if self.raft.is_full || offer.snapshot.index <= self.raft.commit {
+        if !self.needs_snapshot(message) {
             if message.term != FOUNDING_TERM {
                 self.raft.step(message, now as i64);
             }
             return;
         }
-        let replica = match read_offered(&offer.snapshot, &file) {
+        let replica = match read_offered(&offer.snapshot, read.unwrap_or_else(|| snapshot_file::read(&file))) {
             Ok(replica) => replica,
             Err(problem) => {
                 self.event(Level::Warning, "snapshot_refused", &problem, Vec::new());
@@ -519,7 +532,7 @@ impl<S> ClusterNode<S> {
     }
 }
 
-fn read_offered(announced: &Snapshot, file: &[u8]) -> Result<Replica, String> {
-    let (meta, replica) = snapshot_file::read(file)?;
+fn read_offered(announced: &Snapshot, read: ReadSnapshot) -> Result<Replica, String> {
+    let (meta, replica) = read?;
     (meta == *announced).then_some(replica).ok_or_else(|| "it is not the snapshot that the leader announced".into())
 }

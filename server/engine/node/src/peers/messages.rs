@@ -1,6 +1,6 @@
 //! The non-Raft messages that nodes exchange.
 
-use crate::raft::messages::Entry;
+use crate::raft::messages::{Entry, HeartbeatReply};
 use crate::raft::succession::Succession;
 
 /// The part of a node's card that older releases neither send nor read.
@@ -33,4 +33,12 @@ pub struct Found {
     pub sender: u64,
     pub to: u64,
     pub entry: Entry,
+}
+
+/// Remove the fields of a heartbeat reply that the receiver's release can't read.
+pub fn make_readable(reply: &mut HeartbeatReply, extras: Option<&CardExtras>) {
+    if extras.is_none_or(|extras| reply.is_receiving && extras.is_alone.is_none()) {
+        // A reply that says nothing about progress keeps such a leader from giving way.
+        reply.received = None;
+    }
 }

@@ -16,6 +16,7 @@ pub mod peers;
 mod queues;
 pub mod snapshot_waiters;
 pub mod socket;
+mod source;
 pub mod system;
 pub mod threads;
 mod updates;
@@ -28,7 +29,7 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mio::{Events, Interest, Poll, Token, Waker};
+use mio::{Events, Interest, Poll, Waker};
 use ticketing_node::dispatcher::{Dispatcher, State, PART_BYTES};
 use ticketing_node::log::{Level, Log, Value};
 use ticketing_table::table::MS;
@@ -41,6 +42,7 @@ use self::node_driver::NodeDriver;
 use self::pace::Pace;
 use self::queues::Queues;
 use self::socket::Socket;
+use self::source::Source;
 use self::system::clock_ns;
 use self::watch::{Update, Watcher};
 use self::web::Web;
@@ -68,49 +70,6 @@ const GAP_NS_MAX: u64 = 1500 * MS;
 const TRANSFER_NS: u64 = 1500 * MS;
 const LAG_SAMPLES: usize = 20;
 const EVENTS_MAX: usize = 1024;
-
-/// What an event is about.
-enum Source {
-    Client(u32),
-    Visitor(u32),
-    Caller(u32),
-    Peer(u32),
-    Listener,
-    /// Another thread has a result.
-    Thread,
-}
-
-impl Source {
-    /// How many numbers fit into a token on any system.
-    const NUMBERS: u32 = 1 << 29;
-}
-
-impl From<Source> for Token {
-    fn from(source: Source) -> Token {
-        let (number, kind) = match source {
-            Source::Client(number) => (number, 0),
-            Source::Visitor(number) => (number, 1),
-            Source::Caller(number) => (number, 2),
-            Source::Listener => (0, 3),
-            Source::Thread => (0, 4),
-            Source::Peer(number) => (number, 5),
-        };
-        Token((number as usize) << 3 | kind)
-    }
-}
-
-impl From<Token> for Source {
-    fn from(Token(token): Token) -> Source {
-        match (token & 7, (token >> 3) as u32) {
-            (0, number) => Source::Client(number),
-            (1, number) => Source::Visitor(number),
-            (2, number) => Source::Caller(number),
-            (3, _) => Source::Listener,
-            (5, number) => Source::Peer(number),
-            _ => Source::Thread,
-        }
-    }
-}
 
 pub struct Server<C> {
     pub core: C,

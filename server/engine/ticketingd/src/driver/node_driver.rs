@@ -1,139 +1,45 @@
-//! Connects a node to its disk. `ClusterNode` makes all decisions, and `Interpreter` says what to write.
-//! Whatever may block runs on another thread, which reports its result to the next turn.
+//! Connects a node to its disk and its peers. `ClusterNode` makes all decisions, `Interpreter` says what to
+//! write and send, and `RealMachine` does it.
 
+use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::mpsc::{channel, Receiver, Sender};
+use std::sync::mpsc::{channel, Receiver};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mio::Waker;
-use ticketing_node::cluster::effects::{Interpreter, Machine};
+use mio::{Registry, Waker};
+use ticketing_node::cluster::effects::Interpreter;
 use ticketing_node::cluster::node::ClusterNode;
-use ticketing_node::cluster::replica::Checksum;
 use ticketing_node::cluster::serving::Serving;
-use ticketing_node::cluster::snapshot_file::{self, PIECE_BYTES};
-use ticketing_node::cluster::values::{Compacted, File, Outgoing};
-use ticketing_node::dispatcher::Dispatcher;
+use ticketing_node::cluster::values::{Compacted, File};
+use ticketing_node::dispatcher::{Dispatcher, Secret};
 use ticketing_node::explain;
 use ticketing_node::log::{Level, Log, Value};
-use ticketing_node::raft::messages::Entry;
-use ticketing_node::raft::saves::Save;
-use ticketing_node::raft::succession::Succession;
-use ticketing_node::storage::reader::{Reader, SnapshotError};
-use ticketing_node::storage::stop_files::StopFile;
+use ticketing_node::raft::messages::{Body, Message};
+use ticketing_node::storage::directory::rejoin;
+use ticketing_node::storage::reader::SnapshotError;
 
 use super::core::Core;
-use super::disk::writer::{self, Job, Writer};
+use super::disk::writer::{self, Writer};
+use super::listener::Listener;
+use super::machine::{Event, Inbox, RealMachine};
 use super::node_watch::{is_restore_pause, NodeWatch};
 use super::open_node::{failure, open_node, OpenedNode};
+use super::peers::{Peers, Plumbing, Unreadable};
 use super::snapshot_waiters::{SnapshotWaiters, Waiter};
 use super::socket::Socket;
 use super::system::clock_ns;
-use super::{disk, memory, system, threads};
+use super::{disk, memory};
 use crate::cli::{Failure, EXIT_DATA_DIR, EXIT_DISK};
 use crate::metrics::node::NodeCounts;
+use crate::settings::cluster::ClusterSettings;
+use crate::settings::tls::Tls;
 use crate::settings::Settings;
 
+/// A leader's snapshot of up to this size is decoded on the event loop.
+const DECODE_AT_ONCE_BYTES: usize = 256 << 10;
 /// How long a node waits for pending writes when it stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-enum Event {
-    Writer(writer::Event),
-    /// These have the index that was asked for.
-    EntriesRead(u64, Result<Vec<Entry>, String>),
-    SnapshotMade(u64, (Vec<u8>, Checksum)),
-    SnapshotFailed(u64, String),
-    SnapshotRead(u64, Result<Option<Vec<u8>>, SnapshotError>),
-}
-
-/// Hands an event to the event loop, from any thread.
-#[derive(Clone)]
-struct Inbox(Sender<Event>, Arc<Waker>);
-
-impl Inbox {
-    fn put(&self, event: Event) {
-        _ = self.0.send(event);
-        _ = self.1.wake();
-    }
-}
-
-/// The `Machine` of a server without a cluster.
-struct Disk {
-    writer: Writer,
-    reader: Reader,
-    inbox: Inbox,
-    /// When the snapshot in progress was begun.
-    snapshot_begun_ns: Option<u64>,
-    /// The snapshot that the node has finished in this turn.
-    compacted: Option<Compacted>,
-    /// Why the node has ended.
-    ended: Option<String>,
-}
-
-impl Disk {
-    fn read_on_thread(&self, name: &str, read: impl FnOnce(&Reader) -> Event + Send + 'static) {
-        let (reader, inbox) = (self.reader.clone(), self.inbox.clone());
-        threads::start(name, move || inbox.put(read(&reader)));
-    }
-}
-
-impl Machine for Disk {
-    fn send(&mut self, _: Outgoing) {
-        unreachable!("a server without a cluster has no peers");
-    }
-
-    fn disconnect(&mut self, _: u64, _: &'static str) {
-        unreachable!("a server without a cluster has no peers");
-    }
-
-    fn save(&mut self, save: Save, install: Option<File>) {
-        self.writer.put(Job::Write(save, install));
-    }
-
-    fn store_snapshot(&mut self, compacted: Compacted) {
-        self.snapshot_begun_ns.get_or_insert_with(clock_ns);
-        self.writer.put_snapshot(self.compacted.insert(compacted).clone());
-    }
-
-    fn make_snapshot(&mut self, index: u64) {
-        self.snapshot_begun_ns = Some(clock_ns());
-        let inbox = self.inbox.clone();
-        self.read_on_thread("replay", move |reader| {
-            system::lower_priority_of_thread();
-            let reason = match snapshot_file::make(reader, index) {
-                Ok(made) => return Event::SnapshotMade(index, made),
-                Err(reason) => reason,
-            };
-            // The replay builds on the stored file. If that is bad, the node replaces it from memory.
-            if let Some(previous) = reader.mark().map(|mark| mark.snapshot.index) {
-                inbox.put(Event::SnapshotRead(previous, reader.read_snapshot(previous)));
-            }
-            Event::SnapshotFailed(index, reason)
-        });
-    }
-
-    fn read_entries(&mut self, first: u64, last: u64) {
-        self.read_on_thread("read", move |reader| {
-            Event::EntriesRead(first, reader.read_entries(first, last, PIECE_BYTES).map_err(|error| explain(&error)))
-        });
-    }
-
-    fn store_cluster_id(&mut self, cluster_id: Vec<u8>) {
-        self.writer.put(Job::NoteCluster(cluster_id));
-    }
-
-    fn store_succession(&mut self, succession: Succession) {
-        self.writer.put(Job::NoteSuccession(succession));
-    }
-
-    fn write_stop_file(&mut self, file: StopFile) {
-        self.writer.put(Job::WriteStopFile(file));
-    }
-
-    fn end(&mut self, reason: String) {
-        self.ended = Some(reason);
-    }
-}
 
 pub struct NodeDriver {
     pub node: ClusterNode<Socket>,
@@ -141,12 +47,16 @@ pub struct NodeDriver {
     /// Whether the directory had no log at the start.
     pub is_new: bool,
     interpreter: Interpreter,
-    disk: Disk,
+    machine: RealMachine,
     events: Receiver<Event>,
     watch: NodeWatch,
     snapshot_waiters: SnapshotWaiters,
-    /// The last term in which this node has led.
-    led_term: u64,
+    /// The last leader that this node has known of, and its term.
+    last_leader: (u64, u64),
+    /// The senders of the snapshots that are being decoded.
+    decoding: Vec<u64>,
+    /// Whether the node is about to stop.
+    is_leaving: bool,
     /// Whether the log from before the start has been applied.
     has_replayed: bool,
 }
@@ -179,22 +89,85 @@ impl NodeDriver {
             counts,
             is_new,
             interpreter: Interpreter::default(),
-            disk: Disk { writer, reader, inbox, snapshot_begun_ns: None, compacted: None, ended: None },
+            machine: RealMachine::new(writer, reader, inbox),
             events,
             watch,
             snapshot_waiters: SnapshotWaiters::default(),
-            led_term: 0,
+            last_leader: (0, 0),
+            decoding: Vec::new(),
+            is_leaving: false,
             has_replayed: false,
         })
     }
 
-    /// Whether the node leads, and has applied the log from before its start.
+    /// Accept the other nodes on `listeners`, and dial them from the next turn on.
+    pub fn start_peers(
+        &mut self,
+        cluster: &ClusterSettings,
+        listeners: Vec<Listener>,
+        tls: Option<Tls>,
+        registry: Registry,
+    ) -> io::Result<()> {
+        let plumbing = Plumbing { registry, waker: self.machine.inbox.1.clone(), reader: self.machine.reader.clone() };
+        self.machine.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
+        tls.iter().for_each(|tls| self.use_peer_tls(tls));
+        Ok(())
+    }
+
+    pub fn peers(&self) -> Option<&Peers> {
+        self.machine.peers.as_ref()
+    }
+
+    pub fn peers_mut(&mut self) -> Option<&mut Peers> {
+        self.machine.peers.as_mut()
+    }
+
+    /// Use other secrets. The next turn closes the connections of removed ones.
+    pub fn use_cluster_secrets(&mut self, secrets: &[Secret]) {
+        self.machine.peers.iter_mut().for_each(|peers| peers.use_secrets(secrets));
+    }
+
+    pub fn use_peer_tls(&mut self, tls: &Tls) {
+        self.machine.peers.iter_mut().for_each(|peers| peers.use_tls(tls));
+    }
+
+    /// Pass what the peers have sent to the node, through `buffer`.
+    pub fn read_peers(&mut self, buffer: &mut [u8]) {
+        let Some(peers) = &mut self.machine.peers else { return };
+        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
+        peers.read(&mut self.node, buffer);
+        for (message, file) in std::mem::take(&mut peers.snapshots) {
+            if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
+                self.decoding.push(message.sender);
+                self.machine.decode_snapshot(message, file);
+            } else {
+                self.node.step_snapshot(&message, file, clock_ns());
+            }
+        }
+    }
+
+    /// Stop being ready, and begin to transfer the leadership. Return whether a transfer has begun.
+    pub fn begin_hand_over(&mut self) -> bool {
+        self.is_leaving = true;
+        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
+    }
+
+    /// Whether another node is known to lead.
+    pub fn has_handed_over(&self) -> bool {
+        let raft = self.node.raft();
+        !raft.is_leader() && raft.named_leader(raft.now_ns).is_some()
+    }
+
+    /// Whether the node has applied the log from before its start, or can't do that without its peers.
     pub fn has_replayed(&self) -> bool {
-        self.has_replayed
+        self.has_replayed || self.peers().is_some()
     }
 
     pub fn not_ready(&self, now: u64) -> Option<String> {
-        self.watch.not_ready(&self.node, now)
+        if self.is_leaving {
+            return Some("draining".into());
+        }
+        self.watch.not_ready(&self.node, self.peers(), now)
     }
 
     pub fn is_restore_pause(&self) -> bool {
@@ -209,23 +182,22 @@ impl NodeDriver {
             _ if raft.applied == 0 => self.snapshot_waiters.fail("no entry has been applied yet"),
             Some(snapshot) => match self.interpreter.file_of(snapshot) {
                 Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
-                None => self.read_snapshot(snapshot.index),
+                None => self.machine.read_snapshot(snapshot.index, None),
             },
             None => self.node.request_snapshot(),
         }
         waiter
     }
 
-    /// Finish all queued writes, unless the disk hangs.
+    /// Leave the peers, and finish all queued writes, unless the disk hangs.
     pub fn close(&mut self) {
-        if !self.disk.writer.close(CLOSE_TIMEOUT) {
+        if let Some(peers) = self.machine.peers.take() {
+            peers.stop(&mut self.node);
+        }
+        if !self.machine.writer.close(CLOSE_TIMEOUT) {
             let text = format!("{}: a write has hung for {} s", self.watch.path, CLOSE_TIMEOUT.as_secs());
             self.node.serving.log.always(Level::Error, "disk", &text, Vec::new());
         }
-    }
-
-    fn read_snapshot(&self, index: u64) {
-        self.disk.read_on_thread("read", move |reader| Event::SnapshotRead(index, reader.read_snapshot(index)));
     }
 
     fn fail(&mut self, code: u8, reason: &str) -> Failure {
@@ -238,7 +210,7 @@ impl NodeDriver {
             writer::Event::Synced(number, took) => {
                 self.counts.fsyncs.add(took.as_nanos() as u64);
                 self.watch.synced(&mut self.node, took.as_nanos() as u64, now);
-                self.interpreter.synced(number, &mut self.disk);
+                self.interpreter.synced(number, &mut self.machine);
                 self.node.synced(number, now);
             }
             writer::Event::Full(shortage) => {
@@ -248,7 +220,7 @@ impl NodeDriver {
             writer::Event::SnapshotStored(snapshot, is_stored) => {
                 self.counts
                     .snapshots
-                    .add(self.disk.snapshot_begun_ns.take().map_or(0, |begun_ns| now.saturating_sub(begun_ns)));
+                    .add(self.machine.snapshot_begun_ns.take().map_or(0, |begun_ns| now.saturating_sub(begun_ns)));
                 // On a full disk, the copy in memory is all there is for a backup.
                 if is_stored {
                     self.interpreter.snapshot_stored(&snapshot);
@@ -256,6 +228,11 @@ impl NodeDriver {
                 memory::trim();
             }
             writer::Event::WalBytes(bytes) => self.counts.wal_bytes = bytes,
+            writer::Event::LogGone if self.peers().is_some() => {
+                return Err(
+                    self.fail(EXIT_DATA_DIR, &format!("{} was deleted or moved. {}", self.watch.path, rejoin()))
+                );
+            }
             writer::Event::LogGone => {
                 // If this server exited, its supervisor would start it again without its tickets.
                 self.node.log_gone(now);
@@ -268,49 +245,111 @@ impl NodeDriver {
         Ok(())
     }
 
+    fn log_snapshot_failure(&mut self, level: Level, index: u64, text: &str, now: u64) {
+        self.node.serving.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
+    }
+
     fn on_event(&mut self, event: Event, now: u64) -> Result<(), Failure> {
-        let mut log_failure = |level, index: u64, text: &str| {
-            self.node.serving.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
-        };
         match event {
             Event::Writer(event) => return self.on_writer_event(event, now),
             Event::EntriesRead(first, result) => self.node.entries_read(first, result),
             Event::SnapshotMade(index, made) => self.node.snapshot_made(index, Some(made)),
             Event::SnapshotFailed(index, reason) => {
-                log_failure(Level::Warning, index, &reason);
-                self.disk.snapshot_begun_ns = None;
+                self.log_snapshot_failure(Level::Warning, index, &reason, now);
+                self.machine.snapshot_begun_ns = None;
                 self.node.snapshot_made(index, None);
                 if !self.node.is_making_snapshot() {
                     self.snapshot_waiters.fail(&format!("no snapshot was made: {reason}"));
                 }
             }
-            Event::SnapshotRead(index, Ok(Some(file))) => self.snapshot_waiters.deliver(index, &file.into()),
-            // The snapshot that has replaced this one was delivered.
-            Event::SnapshotRead(_, Ok(None)) => {}
-            Event::SnapshotRead(index, Err(SnapshotError::Bad(problem))) => self.node.snapshot_damaged(index, &problem),
-            Event::SnapshotRead(index, Err(SnapshotError::Io(error))) => {
-                let text = format!("the snapshot in {} can't be read: {}", self.watch.path, explain(&error));
-                log_failure(Level::Error, index, &text);
-                self.snapshot_waiters.fail(&text);
+            Event::SnapshotRead(index, result, offer) => {
+                let file = self.on_snapshot_read(index, result, now);
+                offer.into_iter().for_each(|offer| self.send_snapshot(&offer, file.clone()));
+            }
+            Event::SnapshotDecoded(message, file, read) => {
+                self.decoding.retain(|&sender| sender != message.sender);
+                self.node.step_read_snapshot(&message, file, Some(*read), now);
             }
         }
         Ok(())
     }
 
+    /// Return the file of a stored snapshot if it could be read, and give it to those who wait for it.
+    fn on_snapshot_read(
+        &mut self,
+        index: u64,
+        result: Result<Option<Vec<u8>>, SnapshotError>,
+        now: u64,
+    ) -> Option<File> {
+        match result {
+            // Without a file, the snapshot that has replaced this one was delivered.
+            Ok(file) => return file.map(File::from).inspect(|file| self.snapshot_waiters.deliver(index, file)),
+            Err(SnapshotError::Bad(problem)) => self.node.snapshot_damaged(index, &problem),
+            Err(SnapshotError::Io(error)) => {
+                let text = format!("the snapshot in {} can't be read: {}", self.watch.path, explain(&error));
+                self.log_snapshot_failure(Level::Error, index, &text, now);
+                self.snapshot_waiters.fail(&text);
+            }
+        }
+        None
+    }
+
+    fn send_snapshot(&mut self, offer: &Message, file: Option<File>) {
+        match (&mut self.machine.peers, file) {
+            (Some(peers), Some(file)) => peers.send_snapshot(offer, file),
+            // The peer gets the latest snapshot when it has connected again.
+            (Some(peers), None) => peers.disconnect(offer.to, "the snapshot that it needs isn't available"),
+            (None, _) => {}
+        }
+    }
+
+    /// Do what the peers' connections need after a turn. Return when the next turn is due.
+    fn serve_peers(&mut self, now: u64) -> Result<u64, Failure> {
+        while let Some(message) = self.machine.offers.pop() {
+            let Body::InstallSnapshot(offer) = &message.body else { continue };
+            match self.interpreter.file_of(&offer.snapshot) {
+                None => self.machine.read_snapshot(offer.snapshot.index, Some(message)),
+                file => self.send_snapshot(&message, file),
+            }
+        }
+        let Some(peers) = &mut self.machine.peers else { return Ok(u64::MAX) };
+        let due_ns = peers.after_turn(&mut self.node, now);
+        match peers.unreadable.take() {
+            // No follower could ever get past this entry, and the node couldn't start from this log again.
+            Some(Unreadable(first, error))
+                if error.kind() == ErrorKind::InvalidData && first > self.node.raft().log.base_index() =>
+            {
+                Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())))
+            }
+            _ => Ok(due_ns),
+        }
+    }
+
+    /// Count leader changes. Warn if this node is the new leader, but can't grant tickets yet.
+    fn see_leader(&mut self, now: u64) {
+        let raft = self.node.raft();
+        let Some(leader) = raft.is_leader().then_some(raft.node_id).or(raft.leader) else { return };
+        if std::mem::replace(&mut self.last_leader, (leader, raft.term)) != self.last_leader {
+            self.counts.leader_changes += 1;
+            if raft.is_leader() {
+                self.watch.log_pause(&mut self.node, now);
+            }
+        }
+    }
+
     /// Note what the last turn has changed. Return whether another one must follow at once.
     fn after_turn(&mut self, now: u64) -> bool {
-        self.watch.check(&mut self.node, now);
-        let raft = self.node.raft();
-        let (is_leader, term) = (raft.is_leader(), raft.term);
-        if is_leader && std::mem::replace(&mut self.led_term, term) != term {
-            self.counts.leader_changes += 1;
-            self.watch.log_pause(&mut self.node, now);
-        }
-        if is_leader && !self.has_replayed && self.node.replica().term == term {
+        self.watch.check(&mut self.node, self.machine.peers.as_ref(), now);
+        self.see_leader(now);
+        if !self.has_replayed && self.last_leader.1 > 0 && self.node.replica().term == self.last_leader.1 {
             self.has_replayed = true;
             memory::trim();
         }
-        let Some(Compacted { snapshot, file, .. }) = self.disk.compacted.take() else { return false };
+        if let Some((index, bytes)) = self.machine.installed.take().filter(|&(index, _)| index > 1) {
+            let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(bytes))];
+            self.node.serving.log.limited(now, Level::Info, "snapshot_installed", "", fields);
+        }
+        let Some(Compacted { snapshot, file, .. }) = self.machine.compacted.take() else { return false };
         let fields = || vec![("index", Value::plain(snapshot.index)), ("bytes", Value::plain(file.len()))];
         self.node.serving.log.limited(now, Level::Info, "snapshot", "", fields);
         self.snapshot_waiters.deliver(snapshot.index, &file);
@@ -341,13 +380,14 @@ impl Core for NodeDriver {
         while let Ok(event) = self.events.try_recv() {
             self.on_event(event, now)?;
         }
-        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.disk, now);
-        if let Some(reason) = self.disk.ended.take() {
+        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.machine, now);
+        if let Some(reason) = self.machine.ended.take() {
             return Err(self.fail(EXIT_DATA_DIR, &reason));
         }
         if self.node.serving.limits.buffered_bytes.is_some() {
             self.node.serving.mode.check_held_keys();
         }
+        let due_ns = due_ns.min(self.serve_peers(now)?);
         Ok(if self.after_turn(now) { now } else { due_ns })
     }
 

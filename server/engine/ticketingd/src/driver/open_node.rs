@@ -10,6 +10,7 @@ use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::explain;
 use ticketing_node::log::Log;
+use ticketing_node::raft::configuration::Configuration;
 use ticketing_node::storage::directory::{Directory, OpenError, KEEP_NEWER};
 use ticketing_node::storage::stop_files::refuse_if_stopped;
 use ticketing_node::storage::store::{Opened, Sizes, Store};
@@ -20,6 +21,8 @@ use super::disk::{self, nesting};
 use super::socket::Socket;
 use super::system::{clock_ns, random, unix_ms};
 use crate::cli::Failure;
+use crate::settings::as_written::for_shell;
+use crate::settings::cluster::ClusterSettings;
 use crate::settings::Settings;
 
 pub struct OpenedNode {
@@ -37,21 +40,27 @@ pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Log) -
     let succession = stored_succession(&mut opened)?;
     let Opened { store, restored, snapshot_file } = opened;
     let is_new = restored.entries.is_empty() && snapshot_file.is_none();
+    let (cluster, node_id) = (settings.cluster.as_ref(), store.identity.node_id);
     let node = succession.and_then(|succession| {
+        let clients = cluster.map_or(&settings.listen[..1], |cluster| &cluster.clients);
+        let mut policy = SnapshotPolicy::default();
+        if cluster.is_none() {
+            // No follower will ask for an entry that has been applied.
+            policy.cached_bytes = 0;
+        }
         let place = NodeSettings {
-            slot: 0,
-            node_id: store.identity.node_id,
+            slot: cluster.map_or(0, |cluster| cluster.slot),
+            node_id,
             cluster_id: store.identity.cluster_id.clone(),
-            is_durable_alone: true,
-            addresses: vec![settings.listen[0].to_string().into()],
+            is_durable_alone: cluster.is_none(),
+            addresses: clients.iter().map(|address| address.to_string().into()).collect(),
             failover_grace_ms: settings.failover_grace_ms,
             table_version: TABLE_VERSION,
             restart_grace_ms: settings.limits.restart_grace_ms,
             succession,
             timing: Default::default(),
             windows: Default::default(),
-            // No follower will ask for an entry that has been applied.
-            policy: SnapshotPolicy { cached_bytes: 0, ..SnapshotPolicy::default() },
+            policy,
         };
         let (limits, secrets) = (settings.limits, settings.access.secrets.clone());
         let surroundings = Surroundings {
@@ -73,12 +82,34 @@ pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Log) -
             return Err(OpenError::lost(format!("the snapshot in data directory {label} can't be used: {problem}")))
         }
     };
-    match node.raft().configuration().slots {
-        0 | 1 => Ok(OpenedNode { store, node, is_new }),
-        slots => Err(OpenError::Unusable(format!(
-            "data directory {label} belongs to a cluster of {slots}, not to a server without a cluster. Start it with \
-             ticketing-server, and that cluster's --cluster and --slot"
-        ))),
+    check_place(cluster, &label, node_id, node.raft().configuration()).map_err(OpenError::Unusable)?;
+    Ok(OpenedNode { store, node, is_new })
+}
+
+/// Refuse a directory that belongs to another slot, or to a cluster of another size.
+fn check_place(cluster: Option<&ClusterSettings>, label: &str, own: u64, stored: &Configuration) -> Result<(), String> {
+    let (slots, slot) = cluster.map_or((1, 0), |cluster| (cluster.peers.len(), cluster.slot));
+    let kind = |slots| if slots == 1 { "a server without a cluster".into() } else { format!("a cluster of {slots}") };
+    if !stored.members.is_empty() && stored.slots != slots {
+        let advice = match stored.slots {
+            1 => format!(
+                "To make it the first node of this cluster, run: ticketing-admin grow --data-dir {} --slots {slots} \
+                 --slot {slot}",
+                for_shell(Path::new(label))
+            ),
+            _ => "Start it with that cluster's --cluster and --slot".into(),
+        };
+        return Err(format!(
+            "data directory {label} belongs to {}, not to {}. {advice}",
+            kind(stored.slots),
+            kind(slots)
+        ));
+    }
+    match stored.slot_of(own).filter(|&was| cluster.is_some() && was != slot) {
+        Some(was) => Err(format!(
+            "data directory {label} belongs to slot {was}, not to --slot {slot}. Start it with --slot {was}"
+        )),
+        None => Ok(()),
     }
 }
 

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use mio::Waker;
+
 use super::system::clock_ns;
 use super::watch::{Update, Watcher};
 
@@ -17,6 +19,25 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
     std::thread::Builder::new().name(name.into()).spawn(run).expect("the system can't start a thread")
+}
+
+/// Work on a thread of its own. If the task is dropped, so is its result.
+pub struct Task<T>(Receiver<T>);
+
+impl<T: Send + 'static> Task<T> {
+    /// `waker` is woken once the result is there.
+    pub fn start(name: &str, waker: &Arc<Waker>, work: impl FnOnce() -> T + Send + 'static) -> Self {
+        let ((done, result), waker) = (sync_channel(1), waker.clone());
+        start(name, move || {
+            _ = done.send(work());
+            _ = waker.wake();
+        });
+        Task(result)
+    }
+
+    pub fn result(&self) -> Option<T> {
+        self.0.try_recv().ok()
+    }
 }
 
 /// Start the thread that writes to standard error. Return a function that queues a line or drops it,

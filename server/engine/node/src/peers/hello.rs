@@ -1,0 +1,179 @@
+//! What a node says about itself in the handshake, and which nodes can be in one cluster.
+
+use super::frames::frame;
+use super::messages::{CardExtras, PeerHello};
+use crate::fields::{hex, Fields};
+use crate::formats_gen::*;
+use crate::raft::succession::Succession;
+
+/// The reason for refusing a peer that belongs to another cluster.
+pub const OTHER_CLUSTER: &str = "other_cluster";
+
+/// Rejects a connection.
+#[derive(Debug)]
+pub struct PeerRefused {
+    /// A short code for the log.
+    pub reason: &'static str,
+    pub text: String,
+    /// What to send before closing the connection.
+    pub last_bytes: Vec<u8>,
+}
+
+impl PeerRefused {
+    /// Return a refusal whose text the peer is told.
+    pub fn told(reason: &'static str, text: String) -> Self {
+        PeerRefused { reason, last_bytes: frame(FRAME_REFUSED, &[text.as_bytes()]), text }
+    }
+
+    pub fn no_peer(text: &str) -> Self {
+        PeerRefused { reason: "no_peer", text: text.into(), last_bytes: Vec::new() }
+    }
+
+    /// Return the refusal in the body of a `refused` frame.
+    pub fn by_peer(body: &[u8]) -> Self {
+        let text = format!("the peer rejected this node: {}", String::from_utf8_lossy(body));
+        PeerRefused { reason: "refused", text, last_bytes: Vec::new() }
+    }
+}
+
+/// The contents of a `hello` frame, which doesn't reveal a node's identity.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Opening {
+    pub channel: u8,
+    /// A random id that the dialer gives both connections to a peer.
+    pub pair: u64,
+    pub nonce: [u8; NONCE_BYTES],
+}
+
+impl Opening {
+    pub fn encode(&self) -> Vec<u8> {
+        [PEER_MAGIC, &[PEER_VERSION, PEER_VERSION, self.channel], &self.pair.to_be_bytes(), &self.nonce].concat()
+    }
+
+    pub fn decode(body: &[u8]) -> Result<Self, PeerRefused> {
+        let mut fields = Fields(body.strip_prefix(PEER_MAGIC).unwrap_or_default());
+        let [low, high] = fields.array().ok_or_else(|| PeerRefused::no_peer(NOT_A_NODE))?;
+        if !(low..=high).contains(&PEER_VERSION) {
+            let text =
+                format!("the peer supports versions {low} to {high}, this node {PEER_VERSION} to {PEER_VERSION}");
+            return Err(PeerRefused::told("version", text));
+        }
+        let mut read = || Some(Opening { channel: fields.u8()?, pair: fields.u64()?, nonce: fields.array()? });
+        match read() {
+            Some(opening) if matches!(opening.channel, CHANNEL_CONTROL | CHANNEL_BULK) => Ok(opening),
+            Some(_) => Err(PeerRefused::no_peer("a hello was damaged")),
+            None => Err(PeerRefused::no_peer("a hello was cut short")),
+        }
+    }
+}
+
+/// A node's identity, which only an authenticated peer may see.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Card {
+    /// The part that the receiving node needs.
+    pub hello: PeerHello,
+    /// Random for each process, to tell a restart from a second process on a copy of the directory.
+    pub run: u64,
+    pub slots: u8,
+    /// The slot that a dialer expects to reach, or `ANY_SLOT`.
+    pub wanted_slot: u8,
+    pub console_address: Vec<u8>,
+    /// Whether the node listens for version 3 clients, or None if its release doesn't say.
+    pub serves_version_3: Option<bool>,
+}
+
+impl Card {
+    pub fn encode(&self) -> Vec<u8> {
+        let PeerHello { node_id, slot, cluster_id, is_empty, client_address, versions, extras } = &self.hello;
+        let mut card = [*node_id, self.run].map(u64::to_be_bytes).concat();
+        card.extend([*slot, self.slots, self.wanted_slot, (*is_empty).into(), versions.0, versions.1]);
+        let length = |field: &[u8]| u8::try_from(field.len()).expect("a field that fits into a card");
+        card.extend([length(cluster_id), length(client_address)]);
+        card.extend([cluster_id, client_address, &[length(&self.console_address)][..], &self.console_address].concat());
+        if let Some(CardExtras { restart_grace_ms, succession, is_alone }) = extras {
+            card.extend((*restart_grace_ms as u32).to_be_bytes());
+            card.extend(succession.encode());
+            card.extend([*is_alone, self.serves_version_3].into_iter().map_while(|flag| flag.map(u8::from)));
+        }
+        card
+    }
+
+    pub fn decode(data: &[u8]) -> Result<Self, PeerRefused> {
+        let problem = if data.len() < CARD_HEAD_BYTES { "a card was cut short" } else { "a card was damaged" };
+        Card::read(&mut Fields(data)).ok_or_else(|| PeerRefused::no_peer(problem))
+    }
+
+    fn read(fields: &mut Fields) -> Option<Self> {
+        let (node_id, run) = (fields.u64()?, fields.u64()?);
+        let [slot, slots, wanted_slot, is_empty, low, high, id_bytes, address_bytes] = fields.array()?;
+        let cluster_id = fields.take(id_bytes.into()).filter(|id| matches!(id.len(), 0 | CLUSTER_ID_BYTES))?.into();
+        let client_address = fields.take(address_bytes.into())?.into();
+        // A card may end before any of the remaining fields.
+        let console_bytes = usize::from(fields.u8().unwrap_or(0)).min(fields.0.len());
+        let console_address = fields.take(console_bytes)?.into();
+        let extras = read_extras(fields);
+        let serves_version_3 = extras.as_ref().and_then(|_| fields.bool());
+        let (is_empty, versions) = (is_empty != 0, (low, high));
+        let hello = PeerHello { node_id, slot, cluster_id, is_empty, client_address, versions, extras };
+        Some(Card { hello, run, slots, wanted_slot, console_address, serves_version_3 })
+    }
+
+    /// Return why this node and a peer can't be in the same cluster.
+    pub fn refusal(&self, peer: &Card) -> Option<PeerRefused> {
+        // Another cluster is reported even if its size or version differs, because it may be the one that
+        // this node's cluster was restored from.
+        let (reason, text) = other_cluster(&self.hello, &peer.hello).or_else(|| mismatch(self, peer))?;
+        Some(PeerRefused::told(reason, text))
+    }
+}
+
+fn read_extras(fields: &mut Fields) -> Option<CardExtras> {
+    let (restart_grace_ms, succession) = (fields.u32()?.into(), Succession::decode(fields.0).ok()?);
+    fields.take(succession.encode().len())?;
+    Some(CardExtras { restart_grace_ms, succession, is_alone: fields.bool() })
+}
+
+fn other_cluster(own: &PeerHello, peer: &PeerHello) -> Option<(&'static str, String)> {
+    let (ours, theirs) = (&own.cluster_id, &peer.cluster_id);
+    (!ours.is_empty() && !theirs.is_empty() && ours != theirs)
+        .then(|| (OTHER_CLUSTER, format!("the peer belongs to cluster {}, this node to {}", hex(theirs), hex(ours))))
+}
+
+fn mismatch(own: &Card, peer: &Card) -> Option<(&'static str, String)> {
+    let (ours, theirs, slots) = (&own.hello, &peer.hello, own.slots);
+    if peer.slots != slots {
+        return Some(("other_size", format!("the peer's cluster has {} nodes, this one has {slots}", peer.slots)));
+    }
+    if theirs.slot == ours.slot || theirs.slot >= slots {
+        let text = format!("the peer has slot {}, this node has slot {} of {slots}", theirs.slot, ours.slot);
+        return Some(("wrong_slot", text));
+    }
+    for (wanted, found) in [(own.wanted_slot, theirs.slot), (peer.wanted_slot, ours.slot)] {
+        if wanted != found && wanted != ANY_SLOT {
+            return Some(("wrong_slot", format!("slot {found} answers at the address of slot {wanted}")));
+        }
+    }
+    if theirs.node_id == ours.node_id {
+        return Some(("same_node", "the peer has the same id, because its directory was copied".into()));
+    }
+    let (old, new) = if ours.versions <= theirs.versions { (ours, theirs) } else { (theirs, ours) };
+    (new.versions.0 > old.versions.1 || old.versions.0 > new.versions.1).then(|| {
+        let text = format!(
+            "the cluster needs table version {}, but the node in slot {} supports only {}; upgrade that node",
+            new.versions.0, old.slot, old.versions.1
+        );
+        ("version", text)
+    })
+}
+
+const NOT_A_NODE: &str = "the connection doesn't come from a node";
+
+/// Return why a connection's first bytes can't have come from a node like this one.
+pub fn wrong_protocol(data: &[u8]) -> Option<&'static str> {
+    match data {
+        [0x16, 0x03, ..] => Some("the peer uses TLS, but this node has no --peer-tls-cert"),
+        [0x15, 0x03, ..] => Some("the peer requires TLS, but this node has no --peer-tls-cert"),
+        [_, ..] if data.iter().take(3).all(u8::is_ascii_alphabetic) => Some(NOT_A_NODE),
+        _ => None,
+    }
+}

@@ -1,0 +1,85 @@
+//! Resolves a peer's host name, so that slow or failing DNS doesn't keep nodes apart.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+
+use mio::Waker;
+use ticketing_node::{explain, SECOND};
+
+use crate::driver::threads::Task;
+
+/// How long a new look-up may delay dialling, if an earlier answer is known.
+const FRESH_NS: u64 = SECOND / 4;
+/// A look-up is logged if it takes longer than this.
+const SLOW_NS: u64 = SECOND;
+
+/// A peer's host name, which may also be an IP address, and its last known addresses.
+pub struct PeerName {
+    pub host: String,
+    port: u16,
+    known: Vec<SocketAddr>,
+    failure: String,
+    /// The look-up in progress, and when it began.
+    running: Option<(Task<Result<Vec<SocketAddr>, String>>, u64)>,
+    warned: BTreeSet<String>,
+}
+
+impl PeerName {
+    pub fn new(host: String, port: u16) -> Self {
+        let known = Vec::from_iter(host.parse().map(|ip: IpAddr| SocketAddr::new(ip, port)));
+        PeerName { host, port, known, failure: String::new(), running: None, warned: BTreeSet::new() }
+    }
+
+    /// Start a look-up, unless one is running or none is needed.
+    pub fn refresh(&mut self, waker: &Arc<Waker>, now: u64) {
+        if self.running.is_none() && self.host.parse::<IpAddr>().is_err() {
+            let name = (self.host.clone(), self.port);
+            self.running = Some((Task::start("dns", waker, move || resolve(name)), now));
+        }
+    }
+
+    /// Return the addresses to dial, or why there are none. Return None if it is better to wait for the look-up.
+    pub fn addresses(&self, now: u64) -> Option<Result<Vec<SocketAddr>, String>> {
+        match &self.running {
+            Some((_, begun_ns)) if self.known.is_empty() || now < begun_ns + FRESH_NS => None,
+            _ if self.known.is_empty() => Some(Err(self.failure.clone())),
+            _ => Some(Ok(self.known.clone())),
+        }
+    }
+
+    /// Return when `addresses` stops waiting, or `poll` has a warning, even without an answer.
+    pub fn due_ns(&self, now: u64) -> Option<u64> {
+        let (_, begun_ns) = self.running.as_ref()?;
+        [begun_ns + FRESH_NS, begun_ns + SLOW_NS].into_iter().find(|&at_ns| at_ns > now)
+    }
+
+    /// Take the answer if it has come. Return a problem with DNS that hasn't been logged yet.
+    pub fn poll(&mut self, now: u64) -> Option<String> {
+        let (task, begun_ns) = self.running.as_ref()?;
+        let (answer, is_slow) = (task.result(), now >= begun_ns + SLOW_NS);
+        self.running.take_if(|_| answer.is_some());
+        let warning = match answer {
+            None if is_slow => format!("the DNS look-up of {} is taking over 1 s; check the name servers", self.host),
+            None => return None,
+            Some(Ok(found)) => {
+                self.known = found;
+                self.warned.retain(|_| is_slow);
+                return None;
+            }
+            Some(Err(why)) => {
+                self.failure = format!("the DNS look-up of {} failed: {why}", self.host);
+                let last = self.known.iter().map(|it| it.ip().to_string()).reduce(|all, it| all + ", " + &it)?;
+                format!("{}; using the last answer, {last}", self.failure)
+            }
+        };
+        self.warned.insert(warning.clone()).then_some(warning)
+    }
+}
+
+fn resolve(name: (String, u16)) -> Result<Vec<SocketAddr>, String> {
+    let cause = |error| explain(&error).trim_start_matches("failed to lookup address information: ").to_owned();
+    let mut seen = BTreeSet::new();
+    let found = Vec::from_iter(name.to_socket_addrs().map_err(cause)?.filter(|&address| seen.insert(address)));
+    (!found.is_empty()).then_some(found).ok_or_else(|| "the name has no address".into())
+}
