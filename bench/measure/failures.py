@@ -113,7 +113,7 @@ def _side_by_side(
         processes = {}
         for trial in trials:
             folders = (str(data / trial.folder), str(logs / trial.folder))
-            arguments = [trial.fault, trial.system, *folders, *programs[trial.system]]
+            arguments = [json.dumps(asdict(trial)), *folders, *programs[trial.system]]
             process = subprocess.Popen(
                 [*UNSHARE, sys.executable, "-m", __name__, *arguments],
                 stdin=subprocess.PIPE,
@@ -140,8 +140,8 @@ def _side_by_side(
         return outcomes, 1 - (machine.idle_seconds() - idle_before) / (time.monotonic() - began)
 
 
-def _run_trial(name: str, system: str, data: Path, logs: Path, program: Sequence[str]) -> Outcome:
-    fault = FAULTS[name]
+def _run_trial(trial: Trial, data: Path, logs: Path, program: Sequence[str]) -> Outcome:
+    fault, system = FAULTS[trial.fault], trial.system
     for folder in (data, logs, Path("/run/netns")):
         folder.mkdir(parents=True, exist_ok=True)
     # Every trial has the same process id, and therefore the same names for its nodes' namespaces.
@@ -152,6 +152,9 @@ def _run_trial(name: str, system: str, data: Path, logs: Path, program: Sequence
         start_name_servers(nodes, data)
     for slot in namespaces.SLOTS:
         nodes.start(slot)
+    if fault.uses_dns:
+        # The leader's slot decides which nodes need a look-up, so it must not be left to chance.
+        nodes.make_leader((trial.number - 1) % clusters.NODES)
     nodes.wait_for_leader()
     print("ready", flush=True)
     input()
@@ -185,8 +188,9 @@ def _run_trial(name: str, system: str, data: Path, logs: Path, program: Sequence
 
 
 if __name__ == "__main__":
-    _name, _system, _data, _logs, *_program = sys.argv[1:]
+    _json, _data, _logs, *_program = sys.argv[1:]
+    _trial = Trial(**json.loads(_json))
     try:
-        print(json.dumps(asdict(_run_trial(_name, _system, Path(_data), Path(_logs), _program))))
+        print(json.dumps(asdict(_run_trial(_trial, Path(_data), Path(_logs), _program))))
     except (BenchError, network.NoNetwork) as error:
-        sys.exit(f"bench: {_name}, {_system}: {error}")
+        sys.exit(f"bench: {_trial.folder}: {error}")

@@ -23,7 +23,6 @@ from measure.servers import BenchError
 PACKET_BYTES_MAX = 1400
 ROUND_TRIP_S = 0.38
 RESTART_S_MAX = 20
-STOP_S_MAX = 10
 FIRST_NAME_SERVER, SECOND_NAME_SERVER = "192.0.2.1", "192.0.2.2"
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
@@ -131,13 +130,7 @@ def _restart_with_slow_dns(nodes: Nodes, leader: int) -> Iterator[None]:
             while time.monotonic() < deadline and nodes.leader() is None:
                 time.sleep(0.5)
             deadline = time.monotonic() + RESTART_S_MAX
-            process = nodes.processes[slot]
-            process.terminate()
-            try:
-                process.wait(STOP_S_MAX)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+            nodes.stop(slot)
             nodes.start(slot)
         yield
 

@@ -20,6 +20,8 @@ from measure.servers import BenchError
 
 SLOTS = range(clusters.NODES)
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7000, 7001, 7002
+STOP_S_MAX = 10
+HAND_OVERS_MAX = 20
 ENVIRONMENT = clusters.SECRETS | {CLUSTER_SECRET_ENV: clusters.SECRET[::-1], "no_proxy": "*"}
 
 
@@ -46,6 +48,28 @@ class Nodes:
                 stderr=log,
                 env=clean_environment() | ENVIRONMENT,
             )
+
+    def stop(self, slot: int) -> None:
+        """Shut a node down gracefully, or kill it if that takes too long."""
+        process = self.processes[slot]
+        process.terminate()
+        try:
+            process.wait(STOP_S_MAX)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+
+    def make_leader(self, wanted: int) -> None:
+        """Restart the other nodes until this one leads. The leader hands over when it stops."""
+        for _ in range(HAND_OVERS_MAX):
+            leader = self.wait_for_leader()
+            if leader == wanted:
+                return
+            [third] = set(SLOTS) - {leader, wanted}
+            for step in (self.stop, self.start):
+                step(third)
+                step(leader)
+        raise BenchError(f"slot {wanted} did not lead after {HAND_OVERS_MAX} hand-overs")
 
     def wait_for_leader(self) -> int:
         """Wait until `leader` returns a slot, and return that slot."""
