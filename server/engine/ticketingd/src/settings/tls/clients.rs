@@ -222,7 +222,11 @@ impl Clients {
             }
             _ => match self.unsupported(client, sent) {
                 Some(why) => why,
-                None if error == InvalidSignatureForPublicKey => return CertificateError::BadSignature.into(),
+                // Every CA that the `certificates` command makes has the same name, so this is a common mistake.
+                None if error == InvalidSignatureForPublicKey => format!(
+                    "the issuer of the certificate {name} is not in --tls-client-ca: a CA has the right name, but its \
+                     key doesn't match the signature"
+                ),
                 None => format!("the certificate {name} can't be verified: {error}"),
             },
         })
