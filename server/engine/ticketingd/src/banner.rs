@@ -75,7 +75,8 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     let page = |name| http_listen.first().map(|address| format!("http://{}/{name}", address.reachable()));
     let rows = [
         ("clients", joined(clients, ", ")),
-        ("url", url),
+        // The clients of a cluster need every node's address.
+        ("url", if settings.cluster.is_some() { String::new() } else { url }),
         ("mode", describe_mode(settings, is_new)),
         ("peers", joined(&peers, ", ")),
         ("secret", secret),
