@@ -12,7 +12,9 @@ mod certificates;
 pub mod cli;
 pub mod driver;
 pub mod http;
+mod json;
 mod metrics;
 pub mod settings;
+mod status;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");

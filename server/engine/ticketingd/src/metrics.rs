@@ -53,9 +53,9 @@ impl Page {
         self.sample("", &[], value);
     }
 
-    fn by<'a, T: Display>(&mut self, label: &str, values: impl IntoIterator<Item = (&'a str, T)>) {
+    fn by(&mut self, label: &str, values: impl IntoIterator<Item = (impl Display, impl Display)>) {
         for (name, value) in values {
-            self.sample("", &[(label, name)], value);
+            self.sample("", &[(label, &name.to_string())], value);
         }
     }
 

@@ -4,7 +4,7 @@ use super::membership::cluster_id;
 use super::node::ClusterNode;
 use super::replica::Checksum;
 use crate::raft::core::Raft;
-use crate::raft::progress::find;
+use crate::raft::progress::{find, Progress};
 use crate::raft::state::Role;
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -91,6 +91,15 @@ impl ClusterStatus {
     }
 }
 
+/// A former leader still has its peers' progress, which is out of date.
+fn followers(raft: &Raft) -> &[Progress] {
+    if raft.is_leader() {
+        raft.peers()
+    } else {
+        &[]
+    }
+}
+
 fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {
     let (raft, configuration) = (node.raft(), node.raft().configuration());
     let holders =
@@ -98,13 +107,13 @@ fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {
             Some(holder) => member(node, slot, holder, Kind::Voter),
             None => MemberStatus { slot, ..MemberStatus::default() },
         });
-    let learners = raft.peers().iter().filter(|peer| configuration.slot_of(peer.node_id).is_none());
+    let learners = followers(raft).iter().filter(|peer| configuration.slot_of(peer.node_id).is_none());
     holders.chain(learners.filter_map(|peer| Some(member(node, peer.slot?, peer.node_id, Kind::Learner)))).collect()
 }
 
 fn member<S>(node: &ClusterNode<S>, slot: u8, node_id: u64, kind: Kind) -> MemberStatus {
     let (raft, hello, (used, own)) = (node.raft(), node.members().hello_of(node_id), node.table_versions());
-    let (is_self, peer) = (node_id == raft.node_id, find(raft.peers(), node_id));
+    let (is_self, peer) = (node_id == raft.node_id, find(followers(raft), node_id));
     let matched = if is_self && raft.is_leader() { Some(raft.stable_index()) } else { peer.map(|peer| peer.matched) };
     let table_version = if is_self { Some(own) } else { hello.map(|hello| hello.versions.1) };
     MemberStatus {

@@ -1,13 +1,14 @@
 //! Describes the server, its tickets and its waiters in the messages of administration.
 
-use ticketing_node::cluster::status::ClusterStatus;
+use ticketing_node::cluster::status::{ClusterStatus, Kind, MemberStatus};
 use ticketing_node::dispatcher::Mode;
+use ticketing_node::raft::state::Role as RaftRole;
 use ticketing_table::keys::Names;
 use ticketing_table::table::{Table, MS};
 
 use super::calls::Host;
-use super::messages_gen::{self as pb, AppliedState, Role, StatusResponse, WaiterState};
-use crate::driver::core::Core;
+use super::messages_gen::{self as pb, AppliedState, MemberKind, Role, StatusResponse, WaiterState};
+use crate::driver::core::{Core, Pause};
 use crate::driver::socket::Socket;
 use crate::VERSION;
 
@@ -22,23 +23,40 @@ impl<C: Core> Host<'_, C> {
         self.core.node().map(|driver| ClusterStatus::of(&driver.node))
     }
 
+    fn is_in_cluster(&self) -> bool {
+        self.core.node().is_some_and(|driver| !driver.node.settings.is_durable_alone)
+    }
+
     pub(super) fn state(&self) -> AppliedState {
-        let (mode, term, index, time_ns) = match self.cluster_status() {
-            Some(status) => (pb::Mode::Durable, status.term, status.applied, status.cluster_time_ns),
-            None => (pb::Mode::Memory, 0, 0, self.now),
+        let (mode, role) = (pb::Mode::Memory.into(), Role::Alone.into());
+        let in_memory = AppliedState { mode, role, cluster_time_ms: self.now / MS, ..AppliedState::default() };
+        let Some(status) = self.cluster_status() else { return in_memory };
+        let (term, index, cluster_time_ms) = (status.term, status.applied, status.cluster_time_ns / MS);
+        let durable = AppliedState { mode: pb::Mode::Durable.into(), term, index, cluster_time_ms, ..in_memory };
+        if !self.is_in_cluster() {
+            return durable;
+        }
+        let role = match status.role {
+            RaftRole::Leader => Role::Leader,
+            _ if !status.is_voter => Role::Learner,
+            RaftRole::Follower => Role::Follower,
+            RaftRole::PreCandidate | RaftRole::Candidate => Role::Candidate,
         };
-        let (mode, role) = (mode.into(), Role::Alone.into());
-        AppliedState { mode, role, slot: None, term, index, cluster_time_ms: time_ns / MS, leader: String::new() }
+        let leader = status.members.iter().find(|it| is_leader(it, &status)).map_or("", |it| &it.address).into();
+        AppliedState {
+            mode: pb::Mode::Cluster.into(),
+            role: role.into(),
+            slot: Some(status.slot.into()),
+            leader,
+            ..durable
+        }
     }
 
     pub(super) fn status(&self, longest_queue: usize) -> StatusResponse {
         let (dispatcher, table, pause) = (self.core.view(), self.core.view().table(), self.core.pause(self.now));
         let oldest_waiter = table.waiters.get(table.line.first);
         let status = self.cluster_status();
-        let why = match pause.reason {
-            "restore" => "leases from before the restore or recovery may still be running",
-            _ => "leases from before the restart may still be running (--restart-grace)",
-        };
+        let members = |status: &ClusterStatus| status.members.iter().map(|it| member(it, status)).collect();
         StatusResponse {
             state: Some(self.state()),
             version: VERSION.into(),
@@ -55,14 +73,14 @@ impl<C: Core> Host<'_, C> {
             connections: dispatcher.counters.welcomed.values().sum(),
             grants: table.last_token + 1 - table.first_token,
             loop_lag_us: self.loop_lag_ns / 1_000,
-            members: Vec::new(),
+            members: status.as_ref().filter(|_| self.is_in_cluster()).map_or(Vec::new(), members),
             checksum: status.as_ref().map_or(Vec::new(), |it| it.checksum.into()),
             node_id: status.as_ref().map_or(0, |it| it.node_id),
             commit_index: status.as_ref().map_or(0, |it| it.commit),
             cluster_id: status.map_or(Vec::new(), |it| it.cluster_id),
             grants_paused: (pause.left_ns > 0).then(|| pb::Pause {
                 reason: pause.reason.into(),
-                why: why.into(),
+                why: why_paused(&pause).into(),
                 left_ms: pause.left_ns.div_ceil(MS),
             }),
             not_ready: self.core.not_ready(self.now).unwrap_or_default(),
@@ -70,46 +88,81 @@ impl<C: Core> Host<'_, C> {
             table_version: table.version.into(),
         }
     }
+}
 
-    pub(super) fn ticket(&self, number: u32) -> pb::Ticket {
-        let (table, now) = (self.core.view().table(), self.table_time());
-        let ticket = &table.tickets[number];
-        let connection = self.core.view().connection_of(ticket.client);
-        let (name, peer) = name_and_peer(connection);
-        pb::Ticket {
-            token: ticket.token,
-            keys: keys(table, &ticket.keys),
-            owner: ticket.owner,
-            connected: connection.is_some(),
-            name,
-            peer,
-            held_ms: now.saturating_sub(ticket.began_ns) / MS,
-            left_ms: table.lease_end(number).saturating_sub(now) / MS,
-            limit: ticket.keys.limit().into(),
-        }
+pub fn why_paused(pause: &Pause) -> &'static str {
+    match pause.reason {
+        "restore" => "leases from before the restore or recovery may still be running",
+        _ => "leases from before the restart may still be running (--restart-grace)",
     }
+}
 
-    pub(super) fn waiter(&self, number: u32) -> pb::Waiter {
-        let (table, now) = (self.core.view().table(), self.table_time());
-        let waiter = &table.waiters[number];
-        let state = match table.links.get(waiter.link) {
-            Some(link) if link.term == table.term => WaiterState::Attached,
-            Some(_) => WaiterState::HeldBack,
-            None => WaiterState::Detached,
-        };
-        let connection = self.core.view().connection_of(waiter.client).filter(|_| state == WaiterState::Attached);
-        let (name, peer) = name_and_peer(connection);
-        pb::Waiter {
-            joined: waiter.joined,
-            keys: keys(table, &waiter.keys),
-            owner: waiter.client,
-            state: state.into(),
-            name,
-            peer,
-            waited_ms: now.saturating_sub(waiter.arrived_ns) / MS,
-            left_ms: waiter.wait_end_ns.map(|end_ns| end_ns.saturating_sub(now) / MS),
-            limit: waiter.keys.limit().into(),
-        }
+fn is_leader(member: &MemberStatus, status: &ClusterStatus) -> bool {
+    member.kind == Kind::Voter && Some(member.slot) == status.leader_slot
+}
+
+fn member(member: &MemberStatus, status: &ClusterStatus) -> pb::Member {
+    let kind = match member.kind {
+        Kind::Voter => MemberKind::Voter,
+        Kind::Learner => MemberKind::Learner,
+        Kind::Vacant => MemberKind::Vacant,
+    };
+    pb::Member {
+        slot: member.slot.into(),
+        kind: kind.into(),
+        node_id: member.node_id.unwrap_or(0),
+        address: member.address.clone(),
+        is_leader: is_leader(member, status),
+        lag_entries: member.lag,
+        heard_ms_ago: member.heard_ns_ago.map(|ns| ns / MS),
+        table_version: member.table_version.map(u32::from),
+        blocks_upgrade: member.blocks_upgrade,
+    }
+}
+
+/// Return a client's connection, unless this node only directs that client to the leader.
+fn connection_of(core: &impl Core, client: u64) -> Option<&Connection> {
+    core.view().connection_of(client).filter(|it| core.node().is_none() || it.is_served_by_node())
+}
+
+pub fn ticket(core: &impl Core, number: u32, now: u64) -> pb::Ticket {
+    let (table, now) = (core.view().table(), core.view().mode.table_time(now));
+    let ticket = &table.tickets[number];
+    let connection = connection_of(core, ticket.client);
+    let (name, peer) = name_and_peer(connection);
+    pb::Ticket {
+        token: ticket.token,
+        keys: keys(table, &ticket.keys),
+        owner: ticket.owner,
+        connected: connection.is_some(),
+        name,
+        peer,
+        held_ms: now.saturating_sub(ticket.began_ns) / MS,
+        left_ms: table.lease_end(number).saturating_sub(now) / MS,
+        limit: ticket.keys.limit().into(),
+    }
+}
+
+pub fn waiter(core: &impl Core, number: u32, now: u64) -> pb::Waiter {
+    let (table, now) = (core.view().table(), core.view().mode.table_time(now));
+    let waiter = &table.waiters[number];
+    let state = match table.links.get(waiter.link) {
+        Some(link) if link.term == table.term => WaiterState::Attached,
+        Some(_) => WaiterState::HeldBack,
+        None => WaiterState::Detached,
+    };
+    let connection = connection_of(core, waiter.client).filter(|_| state == WaiterState::Attached);
+    let (name, peer) = name_and_peer(connection);
+    pb::Waiter {
+        joined: waiter.joined,
+        keys: keys(table, &waiter.keys),
+        owner: waiter.client,
+        state: state.into(),
+        name,
+        peer,
+        waited_ms: now.saturating_sub(waiter.arrived_ns) / MS,
+        left_ms: waiter.wait_end_ns.map(|end_ns| end_ns.saturating_sub(now) / MS),
+        limit: waiter.keys.limit().into(),
     }
 }
 

@@ -9,11 +9,11 @@ use ticketing_node::SECOND;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::Table;
 
-use super::messages_gen::{self as pb, Method};
+use super::messages_gen::{self as pb, Method, Role};
 use super::request::Request;
 use super::response::Response;
 use super::walk::{scan, Walk};
-use super::{Code, Refusal};
+use super::{answers, Code, Refusal};
 use crate::driver::core::Core;
 use crate::driver::snapshot_waiters;
 use crate::settings::as_written::for_shell;
@@ -41,26 +41,45 @@ pub enum Progress {
 pub struct Call {
     request: Request,
     state: State,
+    /// The node's latest snapshot at the previous step.
+    snapshot_index: u64,
 }
 
 enum State {
     New,
-    Status { cursor: u32, longest_queue: usize },
+    Status {
+        cursor: u32,
+        longest_queue: usize,
+    },
     Tickets(Walk<pb::Ticket>),
     Waiters(Walk<pb::Waiter>),
-    Releasing { key: Vec<u8>, before: pb::Ticket, until_ns: u64 },
-    Snapshot { before: pb::AppliedState, file: snapshot_waiters::Waiter, until_ns: u64 },
+    Releasing {
+        key: Vec<u8>,
+        before: pb::Ticket,
+        until_ns: u64,
+    },
+    /// The response waits for a turn, in which the node sends what the transfer needs.
+    Transferring(pb::AppliedState),
+    Snapshot {
+        before: pb::AppliedState,
+        file: snapshot_waiters::Waiter,
+        until_ns: u64,
+    },
 }
 
 impl Call {
     pub fn new(request: Request) -> Self {
-        Call { request, state: State::New }
+        Call { request, state: State::New, snapshot_index: 0 }
     }
 
     /// Do a bounded amount of work. A call that is done must not be stepped again.
     pub fn step(&mut self, host: &mut Host<impl Core>) -> Progress {
+        let latest = host.core.node().map_or(0, |driver| driver.node.raft().snapshot_index());
+        let has_new_snapshot = std::mem::replace(&mut self.snapshot_index, latest) != latest;
         let progress = match self.state {
             State::New => self.begin(host),
+            // A snapshot from the leader replaces the table, and gives its items other numbers.
+            State::Tickets(_) | State::Waiters(_) if has_new_snapshot => self.begin(host),
             _ => self.go_on(host),
         };
         progress.unwrap_or_else(|refusal| Progress::Done(Response::refusal(&refusal, self.request.is_stream)))
@@ -92,10 +111,7 @@ impl Call {
                 State::Waiters(Walk::new(checked_key(key)?, after, table.next_join.saturating_sub(1), limit))
             }
             Method::ForceRelease => self.force_release(host)?,
-            Method::TransferLead => {
-                checked_reason(&self.decode::<pb::TransferLeadRequest>()?.reason)?;
-                return Err(Code::FailedPrecondition.because("this server doesn't belong to a cluster"));
-            }
+            Method::TransferLead => self.transfer_lead(host)?,
             Method::TakeSnapshot => self.take_snapshot(host)?,
             Method::Drain => {
                 let pb::DrainRequest { reason } = self.decode()?;
@@ -113,8 +129,10 @@ impl Call {
         if key.is_empty() {
             return Err(Code::InvalidArgument.because("the key is empty; give one of the ticket's keys"));
         }
+        expect_leader(&host.state(), "end tickets")?;
         let table = host.core.view().table();
-        let before = host.ticket(holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token))?);
+        let number = holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token))?;
+        let before = answers::ticket(host.core, number, host.now);
         self.log(
             host,
             "force_release",
@@ -125,6 +143,23 @@ impl Call {
             return Err(Code::Aborted.because(format!("the node can't do this now; {}", look(&key))));
         }
         Ok(State::Releasing { key, before, until_ns: host.now + COMMIT_TIMEOUT_NS })
+    }
+
+    fn transfer_lead(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
+        let pb::TransferLeadRequest { slot, reason } = self.decode()?;
+        let (reason, state) = (checked_reason(&reason)?, host.state());
+        let Some(driver) = host.core.node_mut().filter(|_| state.mode() == pb::Mode::Cluster) else {
+            return Err(Code::FailedPrecondition.because("this server doesn't belong to a cluster"));
+        };
+        expect_leader(&state, "transfer leadership")?;
+        if !slot.map(u8::try_from).transpose().is_ok_and(|slot| driver.node.transfer(slot, host.now)) {
+            let who_can = slot.map_or("no other node can".into(), |slot| format!("slot {slot} can't"));
+            return Err(Code::FailedPrecondition.because(format!(
+                "{who_can} become the leader now, because only a connected voter can; see: ticketing-admin status"
+            )));
+        }
+        self.log(host, "transfer_lead", vec![("slot", slot.map_or(Value::Null, Value::plain))], reason);
+        Ok(State::Transferring(state))
     }
 
     fn take_snapshot(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
@@ -141,6 +176,8 @@ impl Call {
 
     fn go_on(&mut self, host: &Host<impl Core>) -> Result<Progress, Refusal> {
         let table = host.core.view().table();
+        let ticket = |number| answers::ticket(host.core, number, host.now);
+        let waiter = |number| answers::waiter(host.core, number, host.now);
         let answer = match &mut self.state {
             State::New => None,
             State::Status { cursor, longest_queue } => {
@@ -148,10 +185,10 @@ impl Call {
                 *cursor = next.unwrap_or(0);
                 next.is_none().then(|| done(host.status(*longest_queue)))
             }
-            State::Tickets(walk) => walk.tickets(table, |number| host.ticket(number)).map(|(tickets, next_after)| {
+            State::Tickets(walk) => walk.tickets(table, ticket).map(|(tickets, next_after)| {
                 done(pb::ListTicketsResponse { state: Some(host.state()), tickets, next_after })
             }),
-            State::Waiters(walk) => walk.waiters(table, |number| host.waiter(number)).map(|(waiters, next_after)| {
+            State::Waiters(walk) => walk.waiters(table, waiter).map(|(waiters, next_after)| {
                 done(pb::ListWaitersResponse { state: Some(host.state()), waiters, next_after })
             }),
             State::Releasing { key, before, .. } if holder(table, key, before.token).is_none() => {
@@ -164,6 +201,7 @@ impl Call {
                     format!("the release was not committed within {seconds} s, but may still take effect; {look}");
                 return Err(Code::Aborted.because(text));
             }
+            State::Transferring(state) => Some(done(pb::TransferLeadResponse { state: Some(state.clone()) })),
             State::Snapshot { before, file, until_ns } => match file.try_recv() {
                 Ok(Ok(file)) => Some(Progress::Done(Response::backup(before.clone(), file))),
                 Ok(Err(why)) => return Err(Code::Aborted.because(format!("{why}; see the server's log"))),
@@ -177,6 +215,22 @@ impl Call {
 
 fn done(message: impl Message) -> Progress {
     Progress::Done(Response::message(&message))
+}
+
+fn expect_leader(state: &pb::AppliedState, what: &str) -> Result<(), Refusal> {
+    let role = match state.role() {
+        Role::Alone | Role::Leader => return Ok(()),
+        Role::Learner => "learner",
+        Role::Candidate => "candidate",
+        _ => "follower",
+    };
+    Err(Code::FailedPrecondition.because(match state.leader.as_str() {
+        "" => format!("only the leader can {what}, and there is none now; try again in a second"),
+        leader => format!(
+            "only the leader can {what}, and this node is a {role}; set --address to the node that clients reach at \
+             {leader}"
+        ),
+    }))
 }
 
 fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Refusal> {

@@ -3,7 +3,7 @@
 //! Nothing here does I/O. For each connection, `driver::admin` passes the input to a `request::Reader`,
 //! steps the resulting `calls::Call` once per turn, and sends the `response::Response`.
 
-mod answers;
+pub(crate) mod answers;
 pub mod calls;
 pub mod guard;
 #[rustfmt::skip]

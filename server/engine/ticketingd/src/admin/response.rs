@@ -1,12 +1,11 @@
 //! Encodes responses, and hands them out piece by piece.
 
-use std::fmt::Write;
-
 use prost::Message;
 use ticketing_node::cluster::values::File;
 
 use super::messages_gen::{AppliedState, TakeSnapshotResponse};
 use super::Refusal;
+use crate::json;
 
 pub const UNARY: &str = "application/proto";
 pub const STREAM: &str = "application/connect+proto";
@@ -109,12 +108,5 @@ fn envelope(flags: u8, start: &[u8], more_bytes: usize) -> Vec<u8> {
 }
 
 fn json(refusal: &Refusal) -> String {
-    let mut text = String::new();
-    for letter in refusal.text.chars() {
-        match letter {
-            '"' | '\\' | ..' ' => _ = write!(text, "\\u{:04x}", u32::from(letter)),
-            _ => text.push(letter),
-        }
-    }
-    format!("{{\"code\":\"{}\",\"message\":\"{text}\"}}", refusal.code.in_connect().0)
+    format!("{{\"code\":\"{}\",\"message\":{}}}", refusal.code.in_connect().0, json::text(&refusal.text))
 }

@@ -1,19 +1,28 @@
-//! Tells operators why a node isn't ready or is paused, and logs trouble with its disk.
+//! Tells operators why a node isn't ready or is paused, and logs trouble with its disk and its peers.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use ticketing_node::cluster::founding::is_founding_pause;
+use ticketing_node::cluster::membership::cluster_id;
+use ticketing_node::cluster::no_leader;
 use ticketing_node::cluster::node::ClusterNode;
 use ticketing_node::cluster::serving::DISK_FULL;
+use ticketing_node::cluster::status::leader_slot;
 use ticketing_node::log::{Fields, Level, Value};
+use ticketing_node::storage::directory::START_EMPTY;
 use ticketing_node::storage::store::is_full;
 use ticketing_node::{explain, SECOND};
 use ticketing_table::table::MS;
 
+use super::network_watch::{too_far, Findings, NetworkWatch};
+use super::peers::Peers;
 use super::socket::Socket;
 
 type Node = ClusterNode<Socket>;
 
+/// If a cluster node isn't ready for this many seconds, it logs the reason.
+const NOT_READY_S: u64 = 5;
 /// A disk is reported as slow if a write takes this long.
 const SLOW_SYNC_NS: u64 = 500 * MS;
 /// How long a disk counts as slow after one slow write.
@@ -27,12 +36,20 @@ struct Gone {
     is_logged: bool,
 }
 
+#[derive(Default)]
 pub struct NodeWatch {
     /// The data directory, as it is shown.
     pub path: String,
     slow_until_ns: u64,
     log_slow_from_ns: u64,
     gone: Option<Gone>,
+    network: NetworkWatch,
+    /// When the cluster is checked next.
+    check_at_ns: Option<u64>,
+    /// How many checks in a row have found the node not ready, and the reason that was logged last.
+    not_ready_checks: u64,
+    logged_reason: String,
+    logged_reverted: BTreeSet<u64>,
 }
 
 /// Return the time for which grants remain paused.
@@ -52,24 +69,32 @@ fn waited_ns(node: &Node, now: u64) -> u64 {
 
 impl NodeWatch {
     pub fn new(path: String) -> Self {
-        NodeWatch { path, slow_until_ns: 0, log_slow_from_ns: 0, gone: None }
+        NodeWatch { path, ..NodeWatch::default() }
     }
 
     pub fn path_field(&self) -> Fields {
         vec![("path", Value::text(&self.path))]
     }
 
-    pub fn not_ready(&self, node: &Node, now: u64) -> Option<String> {
+    /// A node is ready if it can serve or redirect clients, and if the cluster can rely on it while another
+    /// node is stopped.
+    pub fn not_ready(&self, node: &Node, peers: Option<&Peers>, now: u64) -> Option<String> {
         let raft = node.raft();
         if let Some(gone) = &self.gone {
             Some(self.gone_text(gone.restart_at_ns, now))
-        } else if raft.named_leader(raft.now_ns).is_none() {
+        } else if let Some(reason) = peers.and_then(|peers| too_far(peers, raft)) {
+            Some(reason)
+        } else if leader_slot(raft).is_none() {
+            let why = peers.map(|peers| no_leader::why(peers.slot(), peers.slots(), cluster_id(raft), &peers.up()));
+            let why = why.map_or(String::new(), |why| format!(": {why}"));
             let is_slow = now < self.slow_until_ns || waited_ns(node, now) >= SLOW_SYNC_NS;
-            Some(format!("no leader is known{}", if is_slow { "; this node's disk is slow" } else { "" }))
+            Some(format!("no leader is known{why}{}", if is_slow { "; this node's disk is slow" } else { "" }))
         } else if raft.is_full {
             Some(node.serving.mode.full_cause.clone())
         } else if waited_ns(node, now) >= raft.timing.sync_dead_ns as u64 {
             Some(format!("the disk has not finished a write in {} s", raft.timing.sync_dead_ns as f64 / 1e9))
+        } else if let Some(slot) = peers.filter(|_| !raft.is_leader()).and_then(|peers| peers.awaited_slot(now)) {
+            Some(format!("the first DNS look-up of the node in slot {slot} is still running"))
         } else {
             node.why_not_ready()
         }
@@ -77,9 +102,13 @@ impl NodeWatch {
 
     /// Warn that the node has started without data, which may be a mistake.
     pub fn log_new_directory(&self, node: &mut Node) {
-        let text =
-            "the data directory is new, so this server knows no older tickets; if you expected data, check --data-dir";
-        node.serving.log.always(Level::Warning, "new_data_dir", text, self.path_field());
+        let what = if node.settings.is_durable_alone {
+            "this server knows no older tickets"
+        } else {
+            "this node joins its cluster, or founds a new one if all nodes are empty"
+        };
+        let text = format!("the data directory is new, so {what}; if you expected data, check --data-dir");
+        node.serving.log.always(Level::Warning, "new_data_dir", &text, self.path_field());
     }
 
     /// Warn if grants are paused.
@@ -142,7 +171,44 @@ impl NodeWatch {
     }
 
     /// Look at the node after a turn.
-    pub fn check(&mut self, node: &mut Node, now: u64) {
+    pub fn check(&mut self, node: &mut Node, peers: Option<&Peers>, now: u64) {
+        self.check_disk(node, now);
+        let due_ns = *self.check_at_ns.get_or_insert(now + SECOND);
+        let Some(peers) = peers.filter(|_| now >= due_ns) else { return };
+        // The checks are counted, so those that a stall has missed must not follow at once.
+        self.check_at_ns = Some((due_ns + SECOND).max(now + SECOND / 2));
+        self.check_reverted(node, now);
+        self.network.check(Findings::of(peers, node.raft()), &mut node.serving.log, now);
+        self.check_readiness(node, peers, now);
+    }
+
+    /// Log why the node has not been ready for a while, and again whenever the reason changes.
+    fn check_readiness(&mut self, node: &mut Node, peers: &Peers, now: u64) {
+        let Some(reason) = self.not_ready(node, Some(peers), now) else {
+            (self.not_ready_checks, self.logged_reason) = (0, String::new());
+            return;
+        };
+        self.not_ready_checks += 1;
+        if self.not_ready_checks >= NOT_READY_S && reason != self.logged_reason {
+            let event = if leader_slot(node.raft()).is_some() { "not_ready" } else { "no_leader" };
+            node.serving.log.limited(now, Level::Warning, event, &reason, Vec::new);
+            self.logged_reason = reason;
+        }
+    }
+
+    fn check_reverted(&mut self, node: &mut Node, now: u64) {
+        let reverted = node.raft().peers().iter().filter(|peer| peer.is_reverted).map(|peer| peer.node_id);
+        for node_id in Vec::from_iter(reverted.filter(|&node_id| self.logged_reverted.insert(node_id))) {
+            let text = format!(
+                "node {node_id:016x} has lost log entries that it had confirmed, so it doesn't count. Stop it; the \
+                 following is about that node, not this one. {START_EMPTY}"
+            );
+            let slot = node.raft().configuration().slot_of(node_id).map_or(Value::Null, Value::plain);
+            node.serving.log.limited(now, Level::Error, "peer_reverted", &text, || vec![("slot", slot)]);
+        }
+    }
+
+    fn check_disk(&mut self, node: &mut Node, now: u64) {
         let (raft, waited_ns) = (node.raft(), waited_ns(node, now));
         match &mut self.gone {
             None if waited_ns >= raft.timing.sync_hangs_ns as u64 => {

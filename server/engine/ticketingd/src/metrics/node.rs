@@ -1,11 +1,12 @@
-//! The metrics of a server with a data directory: the log, leadership and the disk.
+//! The metrics of a server with a data directory: the log, leadership, the disk and peers.
 
-use ticketing_node::cluster::status::ClusterStatus;
+use ticketing_node::cluster::status::{ClusterStatus, Kind};
 use ticketing_node::fields::hex;
 use ticketing_table::table::MS;
 
-use super::{m, Page};
+use super::{m, seconds, Page};
 use crate::driver::node_driver::NodeDriver;
+use crate::driver::peers::Peers;
 
 const US: u64 = MS / 1000;
 const FSYNC_BOUNDS_US: [u64; 11] = [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 1_000_000];
@@ -59,6 +60,7 @@ pub(super) fn write(page: &mut Page, driver: &NodeDriver, now: u64) {
     page.metric(m::RAFT_PROPOSALS_PENDING).is(status.pending);
     page.metric(m::RAFT_LEADER_CHANGES_TOTAL).is(counts.leader_changes);
     page.metric(m::RAFT_CLUSTER_INFO).by("cluster_id", [(hex(&status.cluster_id).as_str(), 1)]);
+    peers(page, &status, driver.peers());
     page.metric(m::REDIRECTED_CLIENTS_TOTAL).is(redirects.new_clients);
     page.metric(m::LEADER_WELCOMES_TOTAL).is(redirects.leader_welcomes);
     page.metric(m::RETURNING_CLIENTS).is(redirects.returning(now));
@@ -68,4 +70,12 @@ pub(super) fn write(page: &mut Page, driver: &NodeDriver, now: u64) {
     {
         page.metric(metric).buckets(&[], &it.bounds_ns, &it.counts, it.sum_ns);
     }
+}
+
+fn peers(page: &mut Page, status: &ClusterStatus, peers: Option<&Peers>) {
+    let others = || status.members.iter().filter(|it| it.node_id != Some(status.node_id) && it.kind != Kind::Learner);
+    page.metric(m::RAFT_PEER_UP).by("peer", others().map(|it| (it.slot, u8::from(it.is_up))));
+    page.metric(m::RAFT_PEER_LAG_ENTRIES).by("peer", others().filter_map(|it| Some((it.slot, it.lag?))));
+    let round_trips_ns = peers.into_iter().flat_map(Peers::round_trips_ns);
+    page.metric(m::RAFT_PEER_ROUND_TRIP_SECONDS).by("peer", round_trips_ns.map(|(slot, ns)| (slot, seconds(ns))));
 }
