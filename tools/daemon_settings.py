@@ -40,7 +40,7 @@ REWORDED = {
     "admin-listen": (" (gRPC)", " (the Connect protocol, not gRPC)"),
     "admin-secret-file": (" and for actions in the console", ""),
 }
-"""The parts of descriptions that mention something that ticketingd lacks, and their replacements."""
+"""The parts of descriptions that don't apply to ticketingd, and their replacements."""
 
 _KINDS: dict[object, str] = {
     values.parse_listen: "ClientAddresses",

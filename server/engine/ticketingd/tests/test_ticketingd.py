@@ -34,6 +34,14 @@ SECRET = "what-the-clients-of-a-test-know"
 WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 Run = Callable[..., subprocess.CompletedProcess[str]]
 Start = Callable[..., ServerProcess]
+NODE = {
+    "TICKETING_CLUSTER": ",".join(f"n{slot}:1/n{slot}:2" for slot in range(5)),
+    "TICKETING_SLOT": "0",
+    "TICKETING_DATA_DIR": "data",
+    "TICKETING_CLUSTER_SECRET": SECRET,
+}
+NEEDS = dict.fromkeys(("failover-grace", "cluster", "slot", "peer-listen", "advertise"), NODE)
+"""The variables without which a setting is refused."""
 
 
 @pytest.fixture
@@ -107,7 +115,7 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
             # The reference checks this minimum after parsing, because it depends on the mode.
             code = 2 if setting.name == "max-memory" and value < 128 << 20 else 0
         safe = {"TICKETING_SECRET": SECRET, "TICKETING_RESTART_GRACE": "0"}
-        safe |= {"TICKETING_DATA_DIR": "data"} if setting.name == "failover-grace" else {}
+        safe |= NEEDS.get(setting.name, {})
         done = run("--print-settings", **safe | {setting.env: f" {text}\r"})
         assert done.returncode == code, (text, done.stderr)
 
@@ -117,8 +125,11 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
     [
         ("--listen=0.0.0.0:0 --restart-grace=0", {}, "needs a secret"),
         ("--listen=locks.invalid:0", {"TICKETING_SECRET": SECRET}, "a value for --restart-grace"),
-        ("", {"TICKETING_CLUSTER_SECRET": SECRET}, "use ticketing-server"),
-        ("", {"export TICKETING_CLUSTER": "a,b,c"}, "use ticketing-server"),
+        ("--listen-v3=127.0.0.1:0", NODE, "must keep all nodes on ticketing-server"),
+        ("", {"export TICKETING_LOOP": "asyncio"}, "remove the setting"),
+        ("--cluster-secret-file=absent", NODE, "are both set"),
+        ("--advertise=a..b:1", NODE, "must be one address"),
+        ("--advertise=a:1,b:1", NODE, "must be one address"),
         ("", {"TICKETING_SECRET": SECRET + "\r"}, "carriage return"),
         ("", {"TICKETING_MAX_LEASE": '"5s"'}, "contains quotes"),
         ("", {"TICKETING_MAX_LEASE": f"5s\rTICKETING_SECRET={SECRET}"}, "more lines"),
@@ -173,10 +184,11 @@ def test_the_metrics_are_those_of_the_reference(start: Start, tmp_path: Path) ->
 def test_the_pages(start: Start) -> None:
     server = start()
     assert (server.get("/healthz"), server.get("/readyz?a=b")) == ("ok\n", "ready\n")
-    with pytest.raises(HTTPError, match="404") as missing:
-        server.get("/status")
-    with missing.value:
-        assert b"ticketing-server" in missing.value.read()
+    for page, advice in (("/", b"ticketing-server"), ("/status", b"--http-token-file")):
+        with pytest.raises(HTTPError, match="404") as missing:
+            server.get(page)
+        with missing.value:
+            assert advice in missing.value.read()
     host, _, port = server.values("http-listen")[0].rpartition(":")
     with ExitStack() as stack:
         for _ in range(200):
