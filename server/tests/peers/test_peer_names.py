@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import ssl
 import threading
@@ -13,7 +14,7 @@ from typing import Any
 import pytest
 from patience import WAIT_S
 from test_peer_transport import SECRET, Node, bind, nodes, run, until
-from ticketing_server.driver.peers import transport
+from ticketing_server.driver.peers import names, transport
 from ticketing_server.settings.addresses import Address
 from ticketing_server.testing import make_certificates
 
@@ -202,5 +203,23 @@ def test_ip_addresses_are_not_looked_up(monkeypatch: pytest.MonkeyPatch) -> None
     async def test() -> None:
         async with nodes() as (one, _):
             await until(lambda: bool(one.up()))
+
+    run(test)
+
+
+def test_only_the_first_look_up_is_awaited_and_not_for_ever(dns: Resolver) -> None:
+    async def test() -> None:
+        dns.answers.clear()
+        name = names.PeerName(Address(NAME, 1), lambda _: None)
+        before_s = asyncio.get_running_loop().time()
+        first = asyncio.ensure_future(name.addresses())
+        await until(lambda: bool(dns.threads))
+        assert name.is_awaited(before_s + names.AWAITED_S - 0.001)
+        assert not name.is_awaited(asyncio.get_running_loop().time() + names.AWAITED_S)
+        dns.answers.set()
+        await first
+        dns.answers.clear()
+        await name.addresses()
+        assert not name.is_awaited(before_s)
 
     run(test)

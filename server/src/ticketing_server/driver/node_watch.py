@@ -14,6 +14,7 @@ from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.network_watch import Log, NetworkWatch, too_far
 from ticketing_server.driver.peers.transport import Peers
+from ticketing_server.raft.state import LEADER
 from ticketing_server.storage.directory import START_EMPTY
 from ticketing_server.storage.store import is_full as is_disk_full
 from ticketing_server.table.deadlines import MS
@@ -70,6 +71,9 @@ class NodeWatch:
         dead_ns = node.raft.timing.sync_dead_ns
         if node.raft.saves.waited_ns(clock_ns()) >= dead_ns:
             return f"the disk has not finished a write in {dead_ns / 1e9:g} s"
+        slot = None if peers is None or status.role == LEADER else peers.awaited_slot()
+        if slot is not None:
+            return f"the first DNS look-up of the node in slot {slot} is still running"
         return node.readiness.why_not()
 
     def log_new_directory(self) -> None:

@@ -303,14 +303,16 @@ class Pair:
 
     def send(self, message: frames.PeerMessage) -> None:
         """Send a message, or close both connections if too much data is still unsent."""
-        number = BULK if isinstance(message, Append) else CONTROL
+        if isinstance(message, HeartbeatReply):
+            message = readable_reply(message, self.hello.extras)
+        self._write(BULK if isinstance(message, Append) else CONTROL, frames.encode(message))
+
+    def _write(self, number: int, data: bytes) -> None:
         channel = self.bulk if number == BULK else self.control
         if channel.transport.get_write_buffer_size() > UNSENT_BYTES_MAX[number]:
             self.end("the peer doesn't read fast enough")
-            return
-        if isinstance(message, HeartbeatReply):
-            message = readable_reply(message, self.hello.extras)
-        channel.write(frames.encode(message))
+        else:
+            channel.write(data)
 
     def send_snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         """Send a snapshot file, unless it is already being sent.
@@ -364,7 +366,7 @@ class Pair:
             return
         if kind in (frames.ECHO, frames.ECHO_REPLY):
             if answer := self.round_trip.receive(kind, body, clock_ns()):
-                self.control.write(answer)
+                self._write(CONTROL, answer)
             else:
                 self._peers.answered(self.control, self.round_trip.asked_ns)
             return

@@ -15,6 +15,8 @@ FRESH_S = 0.25
 """How long a new look-up may delay dialling, if an earlier answer is known."""
 SLOW_S = 1.0
 """A look-up is logged if it takes longer than this."""
+AWAITED_S = 10.0
+"""How long the first look-up keeps a node from being ready. A silent name server costs 5 s."""
 
 _Answer = tuple[str, ...] | str
 """The IP addresses, or the reason why there are none."""
@@ -35,6 +37,11 @@ class PeerName:
         self._failure = ""
         self._running: asyncio.Future[None] | None = None
         self._warned: set[str] = set()
+        self._awaited_until_s = 0.0
+
+    def is_awaited(self, now_s: float) -> bool:
+        """Return whether the first look-up is running, and may be expected to end soon."""
+        return now_s < self._awaited_until_s
 
     async def addresses(self) -> tuple[str, ...]:
         """Return the IP addresses to dial, or raise Unresolved.
@@ -59,11 +66,14 @@ class PeerName:
         subject = f"the DNS look-up of {self._address.host}"
         slow = f"{subject} is taking over {SLOW_S:g} s; check the name servers"
         begun_s = loop.time()
+        if self._running is None:
+            self._awaited_until_s = begun_s + AWAITED_S
         timer = loop.call_later(SLOW_S, self._warn_once, slow)
 
         def end(answer: _Answer) -> None:
             timer.cancel()
             ended.set_result(None)
+            self._awaited_until_s = 0.0
             if isinstance(answer, str):
                 self._failure = f"{subject} failed: {answer}"
                 if self._known:

@@ -82,6 +82,7 @@ class Peers:
         """The connections that aren't admitted: in their handshake, waiting, or told to stop."""
         self._copies = Copies()
         self._unreachable: dict[int, str] = {}
+        self._names: dict[int, PeerName] = {}
         self._bound: list[socket.socket] = []
         self._accepting: dict[asyncio.Task[None], None] = {}
         self._tasks: list[asyncio.Task[None]] = []
@@ -170,6 +171,11 @@ class Peers:
         pair = self._pairs.get(slot)
         return 0 if pair is None else pair.round_trip.peer_to_majority_ns
 
+    def awaited_slot(self) -> int | None:
+        """Return a slot that this node can't dial until its first look-up has ended."""
+        now_s = self.loop.time()
+        return next((slot for slot, name in self._names.items() if name.is_awaited(now_s)), None)
+
     def up(self) -> dict[int, PeerHello]:
         """Return the hello message from each connected node, keyed by slot."""
         return {slot: pair.hello for slot, pair in self._pairs.items()}
@@ -240,6 +246,7 @@ class Peers:
     async def _dial_on(self, slot: int) -> None:
         address = self.settings.addresses[slot]
         name = PeerName(address, lambda text: self.event("peer_dns", str(address), text, slot=slot))
+        self._names[slot] = name
         pause_s = RETRY_S[0]
         while True:
             begun_s = self.loop.time()

@@ -189,6 +189,11 @@ impl Peers {
         self.pairs.values().map(|pair| &pair.card.hello).collect()
     }
 
+    /// Return a slot that this node can't dial until its first look-up has ended.
+    pub fn awaited_slot(&self, now: u64) -> Option<u8> {
+        self.dialers.iter().find(|dialer| dialer.name.is_awaited(now)).map(|dialer| dialer.slot)
+    }
+
     /// Return the HTTP address that the node in a slot has announced, or nothing.
     pub fn console_address(&self, slot: u8) -> &[u8] {
         self.pairs.get(&slot).map_or(&[], |pair| &pair.card.console_address)

@@ -13,6 +13,8 @@ use crate::driver::threads::Task;
 const FRESH_NS: u64 = SECOND / 4;
 /// A look-up is logged if it takes longer than this.
 const SLOW_NS: u64 = SECOND;
+/// How long the first look-up keeps a node from being ready. A silent name server costs 5 s.
+const AWAITED_NS: u64 = 10 * SECOND;
 
 /// A peer's host name, which may also be an IP address, and its last known addresses.
 pub struct PeerName {
@@ -46,6 +48,12 @@ impl PeerName {
             _ if self.known.is_empty() => Some(Err(self.failure.clone())),
             _ => Some(Ok(self.known.clone())),
         }
+    }
+
+    /// Whether the first look-up is running, and may be expected to end soon.
+    pub fn is_awaited(&self, now: u64) -> bool {
+        let is_first = self.known.is_empty() && self.failure.is_empty();
+        is_first && self.running.as_ref().is_some_and(|(_, begun_ns)| now < begun_ns + AWAITED_NS)
     }
 
     /// Return when `addresses` stops waiting, or `poll` has a warning, even without an answer.
@@ -82,4 +90,22 @@ fn resolve(name: (String, u16)) -> Result<Vec<SocketAddr>, String> {
     let mut seen = BTreeSet::new();
     let found = Vec::from_iter(name.to_socket_addrs().map_err(cause)?.filter(|&address| seen.insert(address)));
     (!found.is_empty()).then_some(found).ok_or_else(|| "the name has no address".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_look_up_is_awaited_and_not_for_ever() {
+        let mut poll = mio::Poll::new().unwrap();
+        let waker = Arc::new(Waker::new(poll.registry(), mio::Token(0)).unwrap());
+        let mut name = PeerName::new("localhost".into(), 1);
+        name.refresh(&waker, 0);
+        assert!(name.is_awaited(AWAITED_NS - 1) && !name.is_awaited(AWAITED_NS));
+        poll.poll(&mut mio::Events::with_capacity(1), None).unwrap();
+        assert_eq!(name.poll(1), None);
+        name.refresh(&waker, 2);
+        assert!(!name.is_awaited(2));
+    }
 }
