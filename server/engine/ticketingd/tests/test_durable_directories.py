@@ -234,8 +234,7 @@ def test_a_data_directory_adds_the_same_metrics(program: str, tmp_path: Path) ->
         in_memory.program = command
         added.append(series(durable(command, tmp_path / str(number))) - series(in_memory))
     assert "ticketing_wal_bytes" in added[0]
-    # The reference also describes the metrics of peers, which have no samples here.
-    assert added[1] == {line for line in added[0] if " ticketing_raft_peer_" not in line}
+    assert added[1] == added[0]
 
 
 @pytest.mark.parametrize("name", ["durable", "backup"])
