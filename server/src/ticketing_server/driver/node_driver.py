@@ -246,6 +246,8 @@ class ClusterDriver:
         if save.snapshot is not None and install is not None and save.snapshot.index > 1:
             fields = {"index": save.snapshot.index, "bytes": len(install)}
             self._log("info", "snapshot_installed", fields, "")
+            # This has cancelled any snapshot that the node was making.
+            self._snapshot_waiters.settle(install, save.snapshot.index)
         if self._writer is not None:
             self._writer.save(save, install)
 

@@ -55,8 +55,8 @@ pub struct RealMachine {
     pub snapshot_begun_ns: Option<u64>,
     /// The snapshot that the node has finished in this turn.
     pub compacted: Option<Compacted>,
-    /// The index and the size of the snapshot that the node has taken from its leader in this turn.
-    pub installed: Option<(u64, usize)>,
+    /// The index and the file of the snapshot that the node has taken from its leader in this turn.
+    pub installed: Option<(u64, File)>,
     /// The `InstallSnapshot` messages of this turn, which need their files.
     pub offers: Vec<Message>,
     /// Why the node has ended.
@@ -102,7 +102,7 @@ impl Machine for RealMachine {
 
     fn save(&mut self, save: Save, install: Option<File>) {
         if let Some((snapshot, file)) = save.snapshot.as_ref().zip(install.as_ref()) {
-            self.installed = Some((snapshot.index, file.len()));
+            self.installed = Some((snapshot.index, file.clone()));
         }
         self.writer.put(Job::Write(save, install));
     }

@@ -345,9 +345,11 @@ impl NodeDriver {
             self.has_replayed = true;
             memory::trim();
         }
-        if let Some((index, bytes)) = self.machine.installed.take().filter(|&(index, _)| index > 1) {
-            let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(bytes))];
+        if let Some((index, file)) = self.machine.installed.take().filter(|&(index, _)| index > 1) {
+            let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(file.len()))];
             self.node.serving.log.limited(now, Level::Info, "snapshot_installed", "", fields);
+            // This has cancelled any snapshot that the node was making.
+            self.snapshot_waiters.deliver(index, &file);
         }
         let Some(Compacted { snapshot, file, .. }) = self.machine.compacted.take() else { return false };
         let fields = || vec![("index", Value::plain(snapshot.index)), ("bytes", Value::plain(file.len()))];

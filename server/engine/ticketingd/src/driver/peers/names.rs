@@ -16,6 +16,9 @@ const SLOW_NS: u64 = SECOND;
 /// How long the first look-up keeps a node from being ready. A silent name server costs 5 s.
 const AWAITED_NS: u64 = 10 * SECOND;
 
+/// The addresses of a name, or why there are none.
+type Answer = Result<Vec<SocketAddr>, String>;
+
 /// A peer's host name, which may also be an IP address, and its last known addresses.
 pub struct PeerName {
     pub host: String,
@@ -23,7 +26,7 @@ pub struct PeerName {
     known: Vec<SocketAddr>,
     failure: String,
     /// The look-up in progress, and when it began.
-    running: Option<(Task<Result<Vec<SocketAddr>, String>>, u64)>,
+    running: Option<(Task<Answer>, u64)>,
     warned: BTreeSet<String>,
 }
 
@@ -42,7 +45,7 @@ impl PeerName {
     }
 
     /// Return the addresses to dial, or why there are none. Return None if it is better to wait for the look-up.
-    pub fn addresses(&self, now: u64) -> Option<Result<Vec<SocketAddr>, String>> {
+    pub fn addresses(&self, now: u64) -> Option<Answer> {
         match &self.running {
             Some((_, begun_ns)) if self.known.is_empty() || now < begun_ns + FRESH_NS => None,
             _ if self.known.is_empty() => Some(Err(self.failure.clone())),
@@ -85,7 +88,7 @@ impl PeerName {
     }
 }
 
-fn resolve(name: (String, u16)) -> Result<Vec<SocketAddr>, String> {
+fn resolve(name: (String, u16)) -> Answer {
     let cause = |error| explain(&error).trim_start_matches("failed to lookup address information: ").to_owned();
     let mut seen = BTreeSet::new();
     let found = Vec::from_iter(name.to_socket_addrs().map_err(cause)?.filter(|&address| seen.insert(address)));
