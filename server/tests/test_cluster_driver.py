@@ -13,16 +13,15 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
-import ticketing.sync
 from patience import WAIT_S, eventually, wait_until_ready
 from plain_client import PlainClient
+from thread_cluster import exit_code
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.driver import node_driver as cluster_driver
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed
-from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import HardState, Snapshot
 from ticketing_server.raft.saves import Save
@@ -175,17 +174,6 @@ def threads(folder: Path) -> list[ServerThread]:
     ]  # fmt: skip
 
 
-def leads(server: ServerThread) -> bool:
-    return server.call(lambda service: service.driver.node.cluster_status().role) == "leader"  # type: ignore
-
-
-def has_joined(service: Service) -> bool:
-    """Return whether the node knows a confirmed leader and has applied an entry."""
-    assert service.driver is not None
-    status = service.driver.node.cluster_status()
-    return status.leader_slot is not None and status.applied > 0
-
-
 def test_every_node_tells_its_peers_which_cluster_it_has_joined(tmp_path: Path) -> None:
     """A node stops being empty before it has a cluster id, so it has two changes to report."""
 
@@ -198,44 +186,6 @@ def test_every_node_tells_its_peers_which_cluster_it_has_joined(tmp_path: Path) 
     with ExitStack() as stack:
         nodes = [stack.enter_context(node) for node in threads(tmp_path)]
         eventually(lambda: all(node.call(peers_agree) for node in nodes), "all ids are known")
-
-
-@pytest.mark.slow
-def test_a_leader_whose_disk_hangs_gives_up_the_lead(tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        nodes = [stack.enter_context(node) for node in threads(tmp_path)]
-        eventually(lambda: all(node.call(has_joined) for node in nodes), "all nodes have joined")
-        eventually(lambda: any(map(leads, nodes)), "a node leads")
-        leader = next(node for node in nodes if leads(node))
-        goes_on = threading.Event()
-        stack.callback(goes_on.set)
-        store = leader.call(lambda service: service.driver._store)  # type: ignore
-        write = store.write
-
-        def hang(saves: Sequence[Save], install: bytes | None = None) -> None:
-            goes_on.wait(WAIT_S)
-            write(saves, install)
-
-        store.write = hang
-        with PlainClient(leader.address) as client:
-            client.acquire(b"key")
-            others = [node for node in nodes if node is not leader]
-            eventually(lambda: any(map(leads, others)), "another one leads")
-            # The leader's disk is stalled, but the other two nodes form a quorum, so the key is
-            # still granted. The old leader then redirects the client.
-            assert [client.read_frame()[0] for _ in range(2)] == [c.REPLY_GRANTED, c.REPLY_LEADER]
-        heir = next(node for node in others if leads(node))
-        url = ",".join("{}:{}".format(*node.address) for node in nodes)
-        with ticketing.sync.connect(f"ticketing://{url}") as following:
-            following.acquire("other").release()
-        goes_on.set()
-        eventually(
-            lambda: (
-                leader.call(lambda s: s.driver.node.cluster_status().applied)  # type: ignore
-                == heir.call(lambda s: s.driver.node.cluster_status().applied)
-            ),  # type: ignore
-            "it follows again",
-        )
 
 
 def restore(path: Path, slot: int) -> None:
@@ -276,10 +226,7 @@ def test_two_nodes_restored_apart_do_not_both_serve(tmp_path: Path) -> None:
     with ExitStack() as stack:
         for node in nodes:
             stack.enter_context(node)
-        eventually(
-            lambda: all(n._service is not None and n._service.exit_code == 4 for n in nodes),
-            "both have ended",
-        )
+        assert list(map(exit_code, nodes)) == [4, 4]
     for node in nodes:
         assert "both would grant the same locks" in str(node.log_lines)
 
@@ -337,3 +284,24 @@ def test_a_slow_disk_is_named_in_the_log_and_in_the_health_summary(tmp_path: Pat
     assert level == "warning"
     assert "disk is slow" in text
     assert f"the disk of {tmp_path}" in str(server.log_lines)
+
+
+def test_a_backup_takes_the_leaders_snapshot_that_has_cancelled_its_own(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with ServerThread(data_dir=str(tmp_path)) as server, PlainClient(server.address) as client:
+        client.hold(b"key")
+        driver = server.call(lambda service: service.driver)
+        asked = threading.Event()
+        monkeypatch.setattr(driver.node, "request_snapshot", asked.set)
+        waiting = asyncio.run_coroutine_threadsafe(driver.snapshot_now(), server._loop)
+        assert asked.wait(WAIT_S)
+
+        def install(_: Service) -> None:
+            with monkeypatch.context() as patch:
+                patch.setattr(driver, "_writer", None)
+                snapshot = Snapshot(1_000, 2, 0, Configuration())
+                driver.save(Save(number=1, hard_state=None, snapshot=snapshot, entries=()), b"file")
+
+        server.call(install)
+        assert waiting.result(WAIT_S) == b"file"

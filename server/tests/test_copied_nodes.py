@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from linked_cluster import LinkedCluster
 from patience import eventually, wait_until_ready
 from test_lost_data import answer
 from thread_cluster import ThreadCluster, exit_code, logged
-from ticketing_server.driver.peers import transport
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.testing import ServerThread, free_ports
@@ -91,19 +91,13 @@ def test_the_slot_is_then_replaced_as_usual(cluster: ThreadCluster) -> None:
     assert answer(cluster.leader(), b"other") == c.REPLY_GRANTED
 
 
-def test_a_restart_that_leaves_its_connections_open_is_no_copy(cluster: ThreadCluster) -> None:
+def test_a_restart_that_leaves_its_connections_open_is_no_copy(tmp_path: Path) -> None:
     """The peers see no end of the old connections, as when a machine loses power."""
-    left_open = []
-
-    def leave_open(peers: transport.Peers) -> None:
-        for pair in peers._pairs.values():
-            for channel in (pair.control, pair.bulk):
-                left_open.append(channel.transport.get_extra_info("socket").dup())
-
-    cluster.nodes[0].call(lambda service: leave_open(service.driver.peers))
-    cluster.stop(0)
-    cluster.start(0)
-    cluster.leader()
-    for sock in left_open:
-        sock.close()
-    assert not any(logged(node, "was copied") for node in cluster.nodes.values())
+    with LinkedCluster(tmp_path) as cluster:
+        cluster.start(0, 1, 2)
+        cluster.leader()
+        cluster.hides_hang_ups_of = 0
+        cluster.stop(0)
+        cluster.start(0)
+        cluster.leader()
+        assert not any(logged(node, "was copied") for node in cluster.nodes.values())

@@ -49,6 +49,10 @@ def end_of(server: ServerProcess) -> int:
     return server.process.wait(WAIT_S)
 
 
+def name_in(done: subprocess.CompletedProcess[str]) -> str:
+    return "ticketingd" if done.args[0].endswith("ticketingd") else "ticketing-server"
+
+
 class TestDurable:
     def test_what_a_client_was_told_survives_kill_9(self, tmp_path: Path) -> None:
         listen = f"127.0.0.1:{free_ports(1)[0]}"
@@ -152,7 +156,9 @@ class TestDataDirRefused:
                 capture_output=True, text=True, timeout=WAIT_S,
             )  # fmt: skip
         assert done.returncode == 3
-        assert done.stderr.startswith(f"ticketing-server: --peer-listen 127.0.0.1:{port}: ")
+        # Advice to use port 0 would follow on another line.
+        last_line = done.stderr.splitlines()[-1]
+        assert last_line.startswith(f"{name_in(done)}: --peer-listen 127.0.0.1:{port}: ")
         assert "Traceback" not in done.stderr
 
     def test_one_that_is_damaged(self, tmp_path: Path) -> None:
@@ -208,8 +214,7 @@ class TestDataDirRefused:
              "--data-dir", str(path), "--check"],
             capture_output=True, text=True, timeout=WAIT_S,
         )  # fmt: skip
-        name = "ticketingd" if done.args[0].endswith("ticketingd") else "ticketing-server"
-        assert (done.returncode, done.stdout) == (0, f"{name} would start\n")
+        assert (done.returncode, done.stdout) == (0, f"{name_in(done)} would start\n")
         assert not path.exists()
 
 

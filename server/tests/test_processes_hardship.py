@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import resource
 import shutil
 import socket
@@ -14,6 +15,7 @@ import pytest
 import ticketing.sync
 from patience import WAIT_S, eventually, readiness, wait_until_ready
 from plain_client import PlainClient
+from system_faults import SystemFaults
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import (
     ClusterProcesses,
@@ -27,26 +29,16 @@ pytestmark = pytest.mark.slow
 SECRET = "0123456789abcdef0123456789abcdef"
 HOLD_S = 60
 FILES = 128
-SLOW_SYNCS = """
-import os, time
-def delayed(sync):
-    return lambda fd: (time.sleep(2), sync(fd))[1]
-os.fsync, os.fdatasync = delayed(os.fsync), delayed(os.fdatasync)
-"""
+LEADS = "\nticketing_raft_is_leader 1"
 FEW_FILES = f"import resource; resource.setrlimit(resource.RLIMIT_NOFILE, ({FILES}, {FILES}))"
 # Root may raise its hard limit.
 FEW_FILES += "; resource.setrlimit = lambda *limits: (_ for _ in ()).throw(ValueError())"
 
 
-def after(preparation: str) -> list[str]:
-    """Return a command that runs some Python code and then the server."""
-    serve = "from ticketing_server.cli import main; raise SystemExit(main())"
-    return [sys.executable, "-c", f"{preparation}\n{serve}"]
-
-
 def with_few_files() -> list[str]:
     """Return the command of a server that may open only `FILES` files."""
-    return after(FEW_FILES)
+    serve = "from ticketing_server.cli import main; raise SystemExit(main())"
+    return [sys.executable, "-c", f"{FEW_FILES}\n{serve}"]
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -55,12 +47,12 @@ def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticke
 ) -> None:
     with ExitStack() as stack:
         if size == 1:
-            nodes = [stack.enter_context(closing(ServerProcess(SECRET, data_dir=str(tmp_path))))]
+            alone = ServerProcess(SECRET, data_dir=str(tmp_path / "data"))
+            nodes = [stack.enter_context(closing(alone))]
         else:
             cluster = stack.enter_context(closing(ClusterProcesses(tmp_path, size, SECRET)))
             nodes = cluster.nodes
-        for node in nodes:
-            node.program = after(SLOW_SYNCS)
+        SystemFaults(tmp_path / "faults", *nodes).delay_syncs(2)
         start_together(nodes)
         wait_until_ready(*nodes, wait_s=2 * WAIT_S)
         url = nodes[0].url if size == 1 else cluster.url
@@ -75,6 +67,33 @@ def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticke
         held.release()
         for node in nodes:
             assert "slow_disk" in node.log
+
+
+def test_a_leader_whose_disk_hangs_gives_up_the_lead(tmp_path: Path) -> None:
+    def applied(slot: int) -> int:
+        return json.loads(cluster.nodes[slot].get("/status", WAIT_S))["node"]["applied"]
+
+    def others_lead() -> bool:
+        return any(LEADS in node.get("/metrics", WAIT_S) for node in others)
+
+    with closing(ClusterProcesses(tmp_path)) as cluster:
+        disks = [SystemFaults(tmp_path / f"faults{n}", cluster.nodes[n]) for n in range(3)]
+        cluster.start()
+        wait_until_ready(*cluster.nodes)
+        leader = cluster.leader(WAIT_S, unanimous=True)
+        others = [node for slot, node in enumerate(cluster.nodes) if slot != leader]
+        with PlainClient(cluster.nodes[leader].address) as client:
+            client.hold(b"before")
+            disks[leader].delay_syncs(10 * WAIT_S)
+            client.acquire(b"key")
+            eventually(others_lead, "another one leads")
+            # The leader's disk is stalled, but the other two nodes form a quorum, so the key is
+            # still granted. The old leader then redirects the client.
+            assert [client.read_frame()[0] for _ in range(2)] == [c.REPLY_GRANTED, c.REPLY_LEADER]
+        with ticketing.sync.connect(cluster.url) as following:
+            following.acquire("other").release()
+        disks[leader].delay_syncs(0)
+        eventually(lambda: len(set(map(applied, range(3)))) == 1, "it follows again")
 
 
 def idle_connections(stack: ExitStack, address: tuple[str, int], count: int) -> list[socket.socket]:

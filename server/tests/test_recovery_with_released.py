@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,7 +14,7 @@ from plain_client import PlainClient
 from test_lost_data import CLIENT_IDS
 from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses, ServerProcess, start_together
+from ticketing_server.testing import ClusterProcesses, start_together
 
 from tools import released
 
@@ -26,13 +27,20 @@ def old_program(request: pytest.FixtureRequest) -> list[str]:
         source = released.export(request.param) / "server/src"
     except SystemExit as error:
         pytest.skip(str(error))
-    return ["env", f"PYTHONPATH={source}", *ServerProcess.command()]
+    return [
+        "env",
+        f"PYTHONPATH={source}",
+        sys.executable,
+        "-m",
+        "ticketing_server",
+        "--engine=python",
+    ]
 
 
 @pytest.fixture
 def cluster(old_program: list[str], tmp_path: Path) -> Iterator[ClusterProcesses]:
     """A cluster that isn't started yet. Slots 1 and 2 have the released server."""
-    with closing(ClusterProcesses(tmp_path, engine="python")) as made:
+    with closing(ClusterProcesses(tmp_path)) as made:
         for node in made.nodes[1:]:
             node.program = old_program
         yield made

@@ -14,25 +14,13 @@ from pathlib import Path
 import pytest
 import ticketing.sync
 from patience import WAIT_S, eventually, wait_until_ready
+from system_faults import HANG, SystemFaults
 from ticketing_server.testing import ServerProcess, make_certificates, start_together
 
 SECRET = "0123456789abcdef0123456789abcdef"
-_HANGING_RESOLVER = """
-import socket, sys, threading
-from ticketing_server.cli import main
-
-def look_up(host, *arguments, real=socket.getaddrinfo, **options):
-    if host == "a.example":
-        print("looking up", flush=True)
-        threading.Event().wait()
-    return real(host, *arguments, **options)
-
-socket.getaddrinfo = look_up
-sys.exit(main())
-"""
 
 
-@pytest.mark.parametrize("setting", ["listen", "http_listen", "admin_listen"])
+@pytest.mark.parametrize("setting", ["listen", "http_listen", "admin_listen", "peer_listen"])
 def test_sigterm_ends_a_server_that_waits_for_its_own_name(setting: str, tmp_path: Path) -> None:
     secret_file = tmp_path / "admin-secret"
     secret_file.write_text(SECRET[::-1])
@@ -43,10 +31,15 @@ def test_sigterm_ends_a_server_that_waits_for_its_own_name(setting: str, tmp_pat
         "admin_tls_cert": str(files.server_cert), "admin_tls_key": str(files.server_key),
         setting: "a.example:0",
     }  # fmt: skip
-    with closing(ServerProcess(SECRET, loop="asyncio", restart_grace="0", **settings)) as server:
-        server.program = [sys.executable, "-c", _HANGING_RESOLVER]
+    if setting == "peer_listen":
+        members = ",".join(f"127.0.0.1:{port}/127.0.0.1:{port + 3}" for port in (1, 2, 3))
+        settings |= {"cluster": members, "slot": "2", "data_dir": str(tmp_path / "data")}
+    env = {"TICKETING_CLUSTER_SECRET": SECRET * 2} if "cluster" in settings else {}
+    with closing(ServerProcess(SECRET, env, restart_grace="0", **settings)) as server:
+        faults = SystemFaults(tmp_path / "faults", server)
+        faults.resolve("a.example", HANG)
         server.begin()
-        eventually(lambda: "looking up" in server.log or not server.alive, "it asks DNS")
+        eventually(lambda: "a.example" in faults.look_ups() or not server.alive, "it asks DNS")
         assert server.terminate() == 0, server.log
         assert "DNS" in server.log
 
@@ -80,15 +73,17 @@ class NameServers:
             self._second.sendto(header + query[12 : at + 5] + record, sender)
 
 
-def _node(folder: Path, slot: int, host: str) -> ServerProcess:
+def _node(program: list[str], folder: Path, slot: int, host: str) -> ServerProcess:
     cluster = ",".join(
         f"{name}.example:5226/127.0.0.1:{6000 + number}" for number, name in enumerate("abc")
     )
-    return ServerProcess(
+    node = ServerProcess(
         SECRET, env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]}, cluster=cluster, slot=str(slot),
         listen=f"127.0.0.1:{6000 + slot}", peer_listen=f"{host}:5226",
         data_dir=str(folder / str(slot)),
     )  # fmt: skip
+    node.program = program
+    return node
 
 
 def _expect_a_grant() -> None:
@@ -97,12 +92,12 @@ def _expect_a_grant() -> None:
         client.acquire("key", wait_timeout=WAIT_S).release()
 
 
-def _run_cluster(folder: Path) -> None:
+def _run_cluster(folder: Path, program: list[str]) -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     dns = NameServers(folder)
     with ExitStack() as stack:
         a, b, c, moved = (
-            stack.enter_context(closing(_node(folder, slot, host)))
+            stack.enter_context(closing(_node(program, folder, slot, host)))
             for slot, host in (
                 *enumerate(("a.example", "127.0.1.2", "127.0.1.3")),
                 (2, "127.0.1.9"),
@@ -151,8 +146,9 @@ def test_a_cluster_works_although_the_first_name_server_is_silent(tmp_path: Path
         pytest.skip("namespaces require Linux, root, and the programs unshare and ip")
     if subprocess.run([*unshare, "true"], check=False).returncode:
         pytest.skip("this system doesn't allow new namespaces")
-    subprocess.run([*unshare, sys.executable, __file__, tmp_path], timeout=5 * WAIT_S, check=True)
+    inside = [sys.executable, __file__, tmp_path, *ServerProcess.command()]
+    subprocess.run([*unshare, *inside], timeout=5 * WAIT_S, check=True)
 
 
 if __name__ == "__main__":
-    _run_cluster(Path(sys.argv[1]))
+    _run_cluster(Path(sys.argv[1]), sys.argv[2:])

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
+from linked_cluster import LinkedCluster, at_once
 from patience import eventually
-from thread_cluster import ThreadCluster, logged, status
+from thread_cluster import logged, status
 from ticketing import sync
-from ticketing_server.driver.peers import connection
-from ticketing_server.peers.frames import ECHO, ECHO_REPLY, BadFrame, FrameReader
+from ticketing_server.peers.frames import APPEND, ECHO, ECHO_REPLY, BadFrame, FrameReader
 from ticketing_server.peers.round_trips import SAMPLES, RoundTrip, of_majority
-from ticketing_server.raft.messages import Append
 
 MS = 1_000_000
 
@@ -56,32 +54,16 @@ def test_only_the_nearest_majority_counts(round_trips, slots: int, expected: int
     assert of_majority(round_trips, slots) == expected
 
 
-def delay_peers(monkeypatch: pytest.MonkeyPatch, one_way_s: dict[int, float]) -> None:
-    """Delay what the nodes in these slots send and receive."""
-    receive = connection.Pair.receive
-
-    def receive_later(pair, frame) -> None:
-        delay_s = max(one_way_s.get(slot, 0) for slot in (pair.slot, pair._peers.settings.slot))
-        if not hasattr(pair, "late"):
-            pair.late = []
-        pair.late.append(frame)
-        asyncio.get_running_loop().call_later(delay_s, lambda: receive(pair, pair.late.pop(0)))
-
-    monkeypatch.setattr(connection.Pair, "receive", receive_later)
-
-
 def why_not_ready(node) -> str:
     return status(node)["not_ready"] or ""
 
 
 @pytest.mark.slow
-def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path, monkeypatch) -> None:
-    one_way_s: dict[int, float] = {}
-    delay_peers(monkeypatch, one_way_s)
-    with ThreadCluster(tmp_path) as cluster:
+def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path) -> None:
+    with LinkedCluster(tmp_path) as cluster:
         cluster.start(0, 1, 2)
         cluster.leader()
-        one_way_s.update(dict.fromkeys(range(3), 0.19))
+        cluster.carry = lambda sender, receiver, frame: [(0.19, frame)]
         for node in cluster.nodes.values():
             eventually(lambda n=node: "round trip" in why_not_ready(n), "the node is not ready")
             eventually(
@@ -91,38 +73,35 @@ def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path, monkeyp
             seconds = [float(line.split()[1]) for line in lines if "round_trip_seconds{" in line]
             assert len(seconds) == 2
             assert min(seconds) >= 0.3
-        one_way_s.clear()
+        cluster.carry = at_once
         cluster.leader()
 
 
 @pytest.mark.slow
-def test_one_distant_follower_is_reported_and_stays_ready(tmp_path: Path, monkeypatch) -> None:
-    one_way_s: dict[int, float] = {}
-    delay_peers(monkeypatch, one_way_s)
-    with ThreadCluster(tmp_path) as cluster:
+def test_one_distant_follower_is_reported_and_stays_ready(tmp_path: Path) -> None:
+    with LinkedCluster(tmp_path) as cluster:
         cluster.start(0, 1, 2)
         far = (status(cluster.leader())["node"]["slot"] + 1) % 3
-        one_way_s[far] = 0.18
+        cluster.carry = lambda sender, to, frame: [(0.18 * (far in (sender, to)), frame)]
         for node in cluster.nodes.values():
             eventually(lambda n=node: logged(n, "peer_slow"), "a warning")
         assert status(cluster.leader())["node"]["slot"] != far
 
 
 @pytest.mark.slow
-def test_a_leader_that_gives_way_names_the_mtu(tmp_path: Path, monkeypatch) -> None:
-    with ThreadCluster(tmp_path) as cluster:
+def test_a_leader_that_gives_way_names_the_mtu(tmp_path: Path) -> None:
+    with LinkedCluster(tmp_path) as cluster:
         endpoints = [member.split("/")[1] for member in cluster.members.split(",")]
         for number, endpoint in enumerate(endpoints):
             cluster.start(number, listen=endpoint)
         leader = cluster.leader()
-        slot, send = status(leader)["node"]["slot"], connection.Pair.send
+        slot = status(leader)["node"]["slot"]
 
-        def send_if_small(pair, message) -> None:
-            is_large = isinstance(message, Append) and sum(e.size for e in message.entries) > 1_400
-            if not (is_large and pair._peers.settings.slot == slot):
-                send(pair, message)
+        def carry_if_small(sender, receiver, frame):
+            is_lost = sender == slot and frame.kind == APPEND and len(frame.body) > 1_400
+            return [] if is_lost else [(0, frame)]
 
-        monkeypatch.setattr(connection.Pair, "send", send_if_small)
+        cluster.carry = carry_if_small
         with sync.connect(f"ticketing://{','.join(endpoints)}") as client:
             client.acquire_set([f"{number:0120}" for number in range(16)]).release()
         eventually(lambda: "gave way" in logged(leader, "entries_not_received"), "a warning")

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from linked_cluster import LinkedCluster
 from patience import eventually, wait_until_ready
 from plain_client import PlainClient
 from test_lost_data import answer
@@ -14,13 +16,14 @@ from test_recovery import back_up
 from thread_cluster import ThreadCluster, logged, status
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.values import SnapshotPolicy
-from ticketing_server.driver.peers import connection
 from ticketing_server.peers import frames
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.timing import MS, Timing
 from ticketing_server.testing import ServerThread
 
 ADMIN = {"admin_listen": "127.0.0.1:0"}
+TRICKLE_S = 6.0
+"""How long a slow snapshot takes, which is four times the patience that `behind` gives a leader."""
 
 
 def flip(file: Path) -> None:
@@ -39,7 +42,8 @@ SPOILS = pytest.mark.parametrize("spoil", [flip, cut_short, Path.unlink])
 def stored_snapshot(server: ServerThread, folder: Path) -> Path:
     """Take a snapshot, and return its file once the server no longer has it in memory."""
     back_up(server, folder.with_name("first backup"))
-    eventually(lambda: server.call(lambda it: sum(it.driver.snapshots.counts)), "it is stored")
+    counted = re.compile(r"\nticketing_snapshot_duration_seconds_count [1-9]")
+    eventually(lambda: counted.search(server.get("/metrics")), "it is stored")
     (file,) = folder.glob("snapshot-*")
     return file
 
@@ -51,7 +55,7 @@ def behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple]:
     monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
     timing = replace(Timing(), snapshot_delivery_ns=1_500 * MS, snapshot_again_ns=2_000 * MS)
     monkeypatch.setattr("ticketing_server.raft.core.Timing", lambda: timing)
-    with ThreadCluster(tmp_path) as cluster:
+    with LinkedCluster(tmp_path) as cluster:
         cluster.start(0, 1, 2, **ADMIN)
         slot = (status(cluster.leader())["node"]["slot"] + 1) % 3
         cluster.stop(slot)
@@ -104,31 +108,23 @@ def test_a_backup_is_whole_although_the_stored_file_is_bad(
 
 
 @pytest.mark.slow
-def test_a_snapshot_that_keeps_arriving_is_not_sent_again(
-    behind: tuple, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_snapshot_that_keeps_arriving_is_not_sent_again(behind: tuple) -> None:
     cluster, leader, _, slot = behind
-    uploads = []
+    terms = []
 
-    def trickle(pair: connection.Pair) -> None:
-        """Send the file in 60 chunks over 6 s, which is four times the leader's patience."""
-        upload = pair._upload
-        if upload is None or upload in uploads:
-            return
-        uploads.append(upload)
-        size = len(upload.file)
+    def trickle(sender: int, receiver: int, frame: frames.Frame) -> list:
+        """Deliver the file, which fits into one chunk, in 60."""
+        if frame.kind == frames.SNAPSHOT:
+            terms.append(frames.decode(*frame, sender, receiver).message.term)
+        if frame.kind != frames.CHUNK:
+            return [(0, frame)]
+        size = len(frame.body)
+        parts = (frame.body[size * step // 60 : size * (step + 1) // 60] for step in range(60))
+        return [(TRICKLE_S * n / 60, frame._replace(body=part)) for n, part in enumerate(parts)]
 
-        def send(step: int) -> None:
-            if pair._upload is upload:
-                chunk = upload.file[size * step // 60 : size * (step + 1) // 60]
-                pair.bulk.write(frames.frame(frames.CHUNK, bytes(chunk)))
-                if step < 59:
-                    pair._peers.loop.call_later(0.1, send, step + 1)
-
-        send(0)
-
-    monkeypatch.setattr(connection.Pair, "send_chunks", trickle)
+    cluster.carry = trickle
     leave_only(cluster, leader)
     cluster.start(slot)
     assert answer(cluster.leader(), b"free") == c.REPLY_GRANTED
     assert not logged(leader, "entries_not_received")
+    assert len(terms) == len(set(terms)) > 0

@@ -224,4 +224,4 @@ def test_a_revocation_list_gets_a_warning_on_the_other_ports_too(tmp_path: Path)
         [*ServerProcess.command(), *words], capture_output=True, text=True, check=True
     )
     for flag in ("--peer-tls-ca", "--admin-tls-client-ca"):
-        assert f"{flag}: '{made.ca}' contains a revocation list" in done.stderr
+        assert f"{flag}: '{made.ca}' contains a revocation list" in done.stderr.replace('"', "'")

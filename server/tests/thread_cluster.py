@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 from typing import Any, Self
 
-from patience import eventually, wait_until_ready
-from ticketing_server.testing import ServerThread, free_ports
+from patience import WAIT_S, eventually, wait_until_ready
+from ticketing_server.testing import ServerProcess, ServerThread, free_ports
 
 
 class ThreadCluster:
@@ -68,8 +68,10 @@ def logged(server: ServerThread, text: str) -> str:
     return "".join(line for line in server.log_lines if text in line)
 
 
-def exit_code(server: ServerThread) -> int:
+def exit_code(server: ServerThread | ServerProcess) -> int:
     """Wait until the server has stopped by itself, and return its exit code."""
+    if isinstance(server, ServerProcess):
+        return server._started().wait(WAIT_S)
     thread, service = server._thread, server._service
     assert thread is not None
     assert service is not None

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import time
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -16,10 +17,19 @@ from ticketing_sim import seeds
 from ticketing_sim.__main__ import main
 from ticketing_sim.beliefs import Belief, Beliefs
 from ticketing_sim.bugs import Bug, load_bugs
+from ticketing_sim.native_seeding import patched_files
 from ticketing_sim.process import Process
-from ticketing_sim.runs import Outcome, play, replay_command
+from ticketing_sim.runs import (
+    NOT_IN_RUST,
+    ONLY_IN_RUST,
+    RARE,
+    Outcome,
+    missing,
+    play,
+    replay_command,
+)
 from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
-from ticketing_sim.seeding import check
+from ticketing_sim.seeding import Patch, Stale, check
 from ticketing_sim.variant import Variant
 from ticketing_sim.world import SIZES, World
 
@@ -82,6 +92,30 @@ def test_no_bug_is_stale() -> None:
     assert len(bugs) >= 30
     for bug in bugs:
         check(bug.patches)
+
+
+def test_every_bug_of_the_node_has_a_rust_patch_that_applies_or_a_reason() -> None:
+    for bug in load_bugs():
+        assert (bug.rust is not None) + bool(bug.not_in_rust) == bug.is_in_node, bug.id
+        if bug.rust is not None:
+            texts = patched_files(bug.rust.patches)
+            assert all(text != path.read_text("utf-8") for path, text in texts.items()), bug.id
+
+
+@pytest.mark.parametrize(
+    ("file", "text"), [("lib.rs", "no such text"), ("lib.rs", "pub mod"), ("none.rs", "pub")]
+)
+def test_a_rust_patch_must_apply_exactly_once(file, text) -> None:
+    with pytest.raises(Stale, match=file):
+        patched_files([Patch(file, text, "")])
+
+
+def test_rust_nodes_must_cause_the_rare_events_but_those_of_version_3() -> None:
+    events = Counter({*RARE, *ONLY_IN_RUST} - {*NOT_IN_RUST, "torn tail", "entry read for a peer"})
+    outcomes = [Outcome(1, "", counters=events)]
+    assert missing(outcomes) == ["torn tail", *NOT_IN_RUST]
+    for node in ("native", "mixed"):
+        assert missing(outcomes, Variant(node=node)) == ["torn tail", "entry read for a peer"]
 
 
 def test_a_crash_finds_no_bug_unless_it_is_known_to_crash() -> None:

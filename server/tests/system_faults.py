@@ -1,0 +1,44 @@
+"""Gives a server process a slow disk or a faulty resolver, whichever program it runs."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from ticketing_server.testing import ServerProcess
+
+HANG = "hang"
+
+
+class SystemFaults:
+    """The faults of the servers that it is attached to. They can change while the servers run."""
+
+    def __init__(self, folder: Path, *servers: ServerProcess) -> None:
+        if sys.platform != "linux" or shutil.which("cc") is None:
+            pytest.skip("these faults need Linux and a C compiler")
+        folder.mkdir()
+        self._folder = folder
+        source, library = Path(__file__).with_suffix(".c"), folder / "faults.so"
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+        self._write("look_ups", "")
+        for server in servers:
+            server._env |= {"LD_PRELOAD": str(library), "FAULTS_FOLDER": str(folder)}
+
+    def delay_syncs(self, seconds: float) -> None:
+        """Set how long each sync takes. This also affects those that have begun."""
+        self._write("sync_ms", str(int(1_000 * seconds)))
+
+    def resolve(self, name: str, *addresses: str) -> None:
+        """Set the answer for a name below `.example`: addresses, none for a failure, or `HANG`."""
+        self._write(name, " ".join(addresses))
+
+    def look_ups(self) -> list[str]:
+        """Return the name or address of each look-up that has begun."""
+        return (self._folder / "look_ups").read_text().split()
+
+    def _write(self, name: str, text: str) -> None:
+        (self._folder / "new").write_text(text)
+        (self._folder / "new").replace(self._folder / name)
