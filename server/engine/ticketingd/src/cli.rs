@@ -3,18 +3,16 @@
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use lexopt::{Arg, ValueExt};
-use signal_hook::consts::{SIGINT, SIGTERM};
 use ticketing_node::dispatcher::Limits;
 use ticketing_node::log::{Level, Log, Value};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
 use crate::banner::{announce, joined};
 use crate::driver::core::Core;
+use crate::driver::signals::Signals;
 use crate::driver::{memory, open_node, system, threads, Server};
 use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
@@ -156,8 +154,8 @@ fn run() -> Result<(), Failure> {
     }
     let result = match (&settings.data_dir, action) {
         (_, Action::Check) => check(&settings, log),
-        (Some(path), _) => Server::on_disk(&settings, path, log).and_then(|server| serve(server, &settings)),
-        (None, _) => Server::in_memory(&settings, log).and_then(|server| serve(server, &settings)),
+        (Some(path), _) => serve(|| Server::on_disk(&settings, path, log), &settings),
+        (None, _) => serve(|| Server::in_memory(&settings, log), &settings),
     };
     flush();
     result
@@ -227,9 +225,11 @@ fn health(given: &Given) -> Result<(), Failure> {
     }
 }
 
-fn serve(mut server: Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
+fn serve<C: Core>(start: impl FnOnce() -> Result<Server<C>, Failure>, settings: &Settings) -> Result<(), Failure> {
+    let (signals, server) = Signals::catch_during(start)?;
+    let mut server = server?;
     log_tls_warnings(&mut server, settings);
-    let result = serve_until_drained(&mut server, settings);
+    let result = serve_until_drained(&mut server, settings, &signals);
     server.close();
     if let Some(path) = &settings.ready_file {
         _ = std::fs::remove_file(path);
@@ -237,15 +237,7 @@ fn serve(mut server: Server<impl Core>, settings: &Settings) -> Result<(), Failu
     result.inspect(|()| server.log().always(Level::Info, "stopped", "", Vec::new()))
 }
 
-fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
-    let [stop, reload] = [false; 2].map(|value| Arc::new(AtomicBool::new(value)));
-    for signal in [SIGTERM, SIGINT] {
-        // A second signal ends the process at once.
-        signal_hook::flag::register_conditional_default(signal, stop.clone())?;
-        signal_hook::flag::register(signal, stop.clone())?;
-    }
-    #[cfg(unix)]
-    signal_hook::flag::register(signal_hook::consts::SIGHUP, reload.clone())?;
+fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, signals: &Signals) -> Result<(), Failure> {
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() { Duration::ZERO } else { REPLAY_TIMEOUT };
@@ -254,8 +246,8 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings) -> R
     }
     announce(server, settings)?;
     system::notify("READY=1");
-    while !stop.load(SeqCst) && !server.is_stop_asked() {
-        if reload.swap(false, SeqCst) {
+    while !signals.is_stop_asked() && !server.is_stop_asked() {
+        if signals.take_reload() {
             server.reload();
         }
         server.turn()?;

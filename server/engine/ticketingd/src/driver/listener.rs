@@ -11,6 +11,7 @@ use super::socket::Stream;
 use super::system::leaves_free;
 use crate::settings::values::Address;
 
+const TRY_PORT_0: &str = "\n  port 0 picks a free port";
 const BACKLOG: i32 = 4096;
 
 enum Bound {
@@ -37,15 +38,20 @@ pub struct Accepted {
 impl Listener {
     /// Listen on every address that each host name resolves to. An error names `flag`.
     pub fn bind_all(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
-        Listener::bind_each(flag, addresses, false)
+        Listener::bind_each(flag, addresses, false, TRY_PORT_0)
+    }
+
+    /// Like `bind_all`, for addresses that other nodes must know in advance. An error doesn't suggest port 0.
+    pub fn bind_published(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
+        Listener::bind_each(flag, addresses, false, "")
     }
 
     /// Like `bind_all`, but only the server's user can open a Unix socket.
     pub fn bind_all_private(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
-        Listener::bind_each(flag, addresses, true)
+        Listener::bind_each(flag, addresses, true, TRY_PORT_0)
     }
 
-    fn bind_each(flag: &str, addresses: &[Address], is_private: bool) -> Result<Vec<Listener>, String> {
+    fn bind_each(flag: &str, addresses: &[Address], is_private: bool, advice: &str) -> Result<Vec<Listener>, String> {
         let mut listeners = Vec::new();
         for address in addresses {
             // `0.0.0.0:PORT,[::]:PORT` asks for every interface, also of a kernel without IPv6.
@@ -56,7 +62,7 @@ impl Listener {
             }
             listeners.extend(Listener::bind(address, is_private).map_err(|error| {
                 let is_taken = error.kind() == ErrorKind::AddrInUse && !address.is_unix();
-                format!("{flag} {address}: {error}{}", if is_taken { "\n  port 0 picks a free port" } else { "" })
+                format!("{flag} {address}: {error}{}", if is_taken { advice } else { "" })
             })?);
         }
         Ok(listeners)

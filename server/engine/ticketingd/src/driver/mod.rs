@@ -14,6 +14,7 @@ pub mod open_node;
 mod pace;
 pub mod peers;
 mod queues;
+pub mod signals;
 pub mod snapshot_waiters;
 pub mod socket;
 mod source;
@@ -134,12 +135,13 @@ impl<C: Core> Server<C> {
         let mut core = core(waker.clone())?;
         core.dispatcher().has_input = Socket::has_input;
         let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
-        let peer_listeners = Listener::bind_all("--peer-listen", peer_listen).map_err(Failure::Bind)?;
+        let peer_listeners = Listener::bind_published("--peer-listen", peer_listen).map_err(Failure::Bind)?;
         let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
         if let Some((node, cluster)) = core.node_mut().zip(settings.cluster.as_ref()) {
             node.start_peers(cluster, peer_listeners, peer_tls, poll.registry().try_clone()?)?;
         }
-        let mut listeners = Listener::bind_all("--listen", &settings.listen).map_err(Failure::Bind)?;
+        let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
+        let mut listeners = bind("--listen", &settings.listen).map_err(Failure::Bind)?;
         let mut web = Web::new(&settings.status);
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen).map_err(Failure::Bind)?;
         web.process.expiries = expiries;
