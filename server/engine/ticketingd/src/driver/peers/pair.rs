@@ -79,11 +79,15 @@ impl Pair {
 
     // Sending
 
-    pub fn send(&mut self, message: Outgoing) {
+    fn end_if_unread(&mut self) {
         let unsent = [self.channels[CONTROL].unsent_bytes(), self.channels[BULK].unsent_bytes() + self.outbox.bytes];
         if unsent.into_iter().zip(UNSENT_BYTES_MAX).any(|(bytes, most)| bytes > most) {
             self.end("the peer doesn't read fast enough");
         }
+    }
+
+    pub fn send(&mut self, message: Outgoing) {
+        self.end_if_unread();
         match message {
             _ if self.ended().is_some() => {}
             Outgoing::Found(found) => self.channels[CONTROL].write(|out| frames::encode_found(out, &found)),
@@ -168,6 +172,7 @@ impl Pair {
                 None
             }
             (FRAME_ECHO | FRAME_ECHO_REPLY, _) => {
+                self.end_if_unread();
                 self.channels[CONTROL].write(|out| self.round_trip.receive(frame, out, now))?.map(News::Answered)
             }
             _ => match frames::decode(frame, self.card.hello.node_id, own_id)? {
