@@ -31,6 +31,13 @@ def make_table_large(server: ServerProcess) -> None:
     assert ops == bytes([c.REPLY_GRANTED]) * LARGE_TABLE_SETS
 
 
+def outrun_the_trailing_log(leader: ServerProcess) -> None:
+    """Write more entries than a node keeps for its followers after a snapshot."""
+    with closing(Flooder(leader)) as client:
+        for _ in range(90):
+            client.send(FILLER)
+
+
 def answer(server: ServerProcess, key: bytes) -> int:
     """Try to acquire a key as a new client, and return the kind of the reply."""
     with closing(Flooder(server)) as client:

@@ -1,15 +1,13 @@
 """Runs the reference's tests of a durable server against ticketingd.
 
-The tests that are missing here need a cluster, or reach into the Python server's objects. The files
-`test_durable_*.py` cover the latter from outside.
+The tests that are missing here are in `test_reference_cluster.py`, or reach into the Python
+server's objects. The files `test_durable_*.py` cover the latter from outside.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -20,40 +18,10 @@ import test_processes_cluster as processes
 import test_processes_hardship as hardship
 import test_teams
 from patience import WAIT_S
-from ticketing_server.storage.directory import UnusableDirectory
-from ticketing_server.testing import ServerBroken, ServerProcess
+from reference_tests import InsteadOfThread, without
+from ticketing_server.testing import ServerProcess
 
 pytestmark = pytest.mark.slow
-
-
-class InsteadOfThread(ServerProcess):
-    """A process with the parts of `ServerThread` that these tests use."""
-
-    _last_log: str | None = None
-
-    def __init__(self, secret: str = "", loop: str = "", **settings: str) -> None:
-        super().__init__(secret, **settings)
-
-    def start(self) -> None:
-        try:
-            super().start()
-        except ServerBroken:
-            code = self.wait()
-            self.close()
-            if code == 4:
-                raise UnusableDirectory(self._last_log) from None
-            raise
-
-    def close(self) -> None:
-        self._last_log = self.log
-        super().close()
-
-    @property
-    def log_lines(self) -> list[str]:
-        return (self.log if self._last_log is None else self._last_log).splitlines(keepends=True)
-
-    def call(self, what: Callable[[Any], object]) -> object:
-        return what(SimpleNamespace(exit_code=0 if self.alive else self.wait()))
 
 
 def status_from_metrics(server: ServerProcess) -> dict[str, Any]:
@@ -71,12 +39,6 @@ def _choose_ticketingd(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lost_data, "status", status_from_metrics)
     limited = ["sh", "-c", f'ulimit -n {hardship.FILES} && exec "$@"', "sh", program]
     monkeypatch.setattr(hardship, "with_few_files", lambda: limited)
-
-
-def without(tests: type, *names: str) -> type:
-    """Return a class of tests without some of them."""
-    assert all(hasattr(tests, name) for name in names)
-    return type(tests.__name__, (tests,), dict.fromkeys(names))
 
 
 TestDurable = without(
