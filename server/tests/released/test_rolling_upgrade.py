@@ -1,9 +1,14 @@
-"""Upgrades a cluster of each released server, node by node, while clients use it."""
+"""Upgrades a cluster of each released server, node by node, while clients use it.
+
+The cluster moves to today's Python server either directly or through ticketingd.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
+import sys
 from asyncio import to_thread
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
@@ -14,58 +19,90 @@ import pytest
 pytest.importorskip("ticketing", reason="the Python client is not installed")
 
 import ticketing
-from patience import WAIT_S, eventually
+from patience import WAIT_S, eventually, wait_until_ready
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses
+from ticketing_server.testing import ClusterProcesses, make_certificates
 
 from tools import released
+from tools.daemon_build import daemon
 
 LEASE_S = 3_600
 PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5}
+OLD, NATIVE, PYTHON = "released", "ticketingd", "python"
 
 
 class Nodes(ClusterProcesses):
-    """A cluster whose nodes run either the released server or this one."""
+    """A cluster whose nodes each run the released server, ticketingd or today's Python server."""
 
-    def __init__(self, folder: Path, commit: str) -> None:
-        # Clients get ample time to come back, so that a busy machine costs no waiter its place.
-        super().__init__(folder, failover_grace="10m", reattach_grace="1h")
-        self.source = released.export(commit) / "server/src"
+    def __init__(self, folder: Path, commit: str, new: str, *, has_tls: bool) -> None:
+        """`new` is the server that replaces the released one."""
+        self.new = new
         self.old_protocol = PROTOCOL_VERSIONS[commit]
+        source = f"PYTHONPATH={released.export(commit) / 'server/src'}"
+        python = [sys.executable, "-m", "ticketing_server"]
+        self._programs = {OLD: ["env", source, *python, "--engine=python"], PYTHON: python}
+        if new == NATIVE:
+            self._programs[NATIVE] = [daemon()]
+        self.tls, settings = None, {}
+        if has_tls:
+            files = make_certificates(folder)
+            self.tls = ssl.create_default_context(cafile=files.ca)
+            settings = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
+            settings |= {f"peer_{name}": path for name, path in settings.items()}
+            settings["peer_tls_ca"] = str(files.ca)
+        # Clients get ample time to come back, so that a busy machine costs no waiter its place.
+        super().__init__(folder, failover_grace="10m", reattach_grace="1h", **settings)
 
-    def run(self, slot: int, *, is_old: bool) -> None:
+    def connect(self) -> ticketing.Client:
+        url = f"ticketing{'s' if self.tls else ''}://{','.join(self.addresses)}"
+        return ticketing.connect(url, tls=self.tls, connect_for=WAIT_S, reply_timeout=WAIT_S)
+
+    def run(self, slot: int, server: str) -> None:
         """Choose the server for a node's next start."""
-        node = self.nodes[slot]
-        source = [f"PYTHONPATH={self.source}"] if is_old else []
-        node.program = ["env", *source, *node.command()]
-        node.arguments = ["--engine=python"] if is_old else []
+        self.nodes[slot].program = self._programs[server]
 
-    def bring_back(self, slot: int, *, is_old: bool) -> None:
+    def bring_back(self, slot: int, server: str) -> None:
         """Start a stopped node, and wait until it has applied what the leader has by then."""
-        self.run(slot, is_old=is_old)
+        self.run(slot, server)
         self.restart(slot)
-        with socket.create_connection(self.nodes[slot].address, WAIT_S) as sock:
-            greeting = sock.recv(c.GREETING_BYTES, socket.MSG_WAITALL)
+        node = self.nodes[slot]
+        sock = socket.create_connection(node.address, WAIT_S)
+        with self.tls.wrap_socket(sock, server_hostname="localhost") if self.tls else sock as sock:
+            greeting = sock.makefile("rb").read(c.GREETING_BYTES)
         assert greeting[len(c.GREETING_MAGIC) + 1] == (
-            self.old_protocol if is_old else c.PROTOCOL_VERSION
+            self.old_protocol if server == OLD else c.PROTOCOL_VERSION
         )
-        goal = max(self.applied(each) for each in range(3))
-        eventually(lambda: self.applied(slot) > goal, f"slot {slot} catches up")
+        assert ('engine="ticketingd"' in node.get("/metrics", WAIT_S)) == (server == NATIVE)
+        goal = max(self.state(each)[0] for each in range(3))
+        eventually(lambda: self.state(slot)[0] > goal, f"slot {slot} catches up")
 
-    def applied(self, slot: int) -> int:
+    def state(self, slot: int) -> tuple[int, str]:
+        """Return the last entry that a node has applied, and its checksum."""
         page = self.status(slot) if self.nodes[slot].alive else None
-        return page["node"]["applied"] if page else 0
+        return (page["node"]["applied"], page["node"]["checksum"]) if page else (0, "")
+
+    def agree(self) -> bool:
+        """Return whether all nodes are at the same entry. If so, their checksums must be equal."""
+        states = {self.state(slot) for slot in range(3)}
+        indexes = {index for index, _ in states}
+        assert len(indexes) == len(states), f"different checksums of the same entry: {states}"
+        return len(indexes) == 1 and 0 not in indexes
+
+    def leader_last(self) -> list[int]:
+        """Return the slots in an order that keeps the leader's server leading for longest."""
+        leader = self.leader(WAIT_S, unanimous=True)
+        return sorted(range(3), key=lambda slot: slot == leader)
 
 
-@pytest.fixture(params=released.COMMITS)
-def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Nodes]:
+@pytest.fixture
+def nodes(tmp_path: Path, commit: str, new: str, has_tls: bool) -> Iterator[Nodes]:
     try:
-        made = Nodes(tmp_path, request.param)
+        made = Nodes(tmp_path, commit, new, has_tls=has_tls)
     except SystemExit as error:
         pytest.skip(str(error))
     try:
         for slot in range(3):
-            made.run(slot, is_old=True)
+            made.run(slot, OLD)
         made.start()
         yield made
     finally:
@@ -79,9 +116,12 @@ class Load:
         self.tokens = [0]
         self.is_held = False
         self.tasks: list[asyncio.Task[None]] = []
+        self.pause = asyncio.Lock()
 
     async def work(self, client: ticketing.Client) -> None:
         while True:
+            async with self.pause:
+                pass
             async with client.acquire("turns", lease=LEASE_S) as ticket:
                 assert not self.is_held
                 assert ticket.token > self.tokens[-1]
@@ -99,9 +139,15 @@ class Load:
 
 async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
     async def connect() -> ticketing.Client:
-        return await stack.enter_async_context(
-            ticketing.connect(nodes.url, connect_for=WAIT_S, reply_timeout=WAIT_S)
-        )
+        return await stack.enter_async_context(nodes.connect())
+
+    async def move(slot: int, server: str) -> None:
+        """Restart a node with this server under load, and then compare the checksums."""
+        await to_thread(nodes.stop, slot)
+        await to_thread(nodes.bring_back, slot, server)
+        await load.goes_on()
+        async with load.pause:
+            await to_thread(eventually, nodes.agree, "all nodes reach the same entry")
 
     async def refusal() -> str:
         try:
@@ -138,59 +184,71 @@ async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
         shared = [await first.acquire("readers", shared=True, lease=LEASE_S) for _ in range(2)]
     await expect_refusal("" if had_sharing else "too old")
 
-    for slot in (0, 1):
-        await to_thread(nodes.stop, slot)
-        await to_thread(nodes.bring_back, slot, is_old=False)
-        await load.goes_on()
+    *followers, last = await to_thread(nodes.leader_last)
+    for slot in followers:
+        await move(slot, nodes.new)
 
     # The two new nodes elect a leader while the old one is down. It must be able to come back.
-    nodes.kill(2)
-    leader = await to_thread(nodes.leader)
+    nodes.kill(last)
+    leader = await to_thread(nodes.leader, WAIT_S)
     nodes.kill(leader)
-    await to_thread(nodes.bring_back, leader, is_old=False)
+    await to_thread(nodes.bring_back, leader, nodes.new)
     await load.goes_on()
     await expect_refusal(pending)
-    await to_thread(nodes.bring_back, 2, is_old=True)
-    await load.goes_on()
+    await move(last, OLD)
     assert bool(await refusal()) != had_sharing
 
-    await to_thread(nodes.stop, 2)
+    await to_thread(nodes.stop, last)
     await load.goes_on()
     await expect_refusal(pending)
-    await to_thread(nodes.bring_back, 2, is_old=False)
+    await move(last, nodes.new)
     while await refusal():
         await load.goes_on()
     await load.goes_on()
+
+    if had_sharing:
+        # The table version is the same, so a node can go back with its directory.
+        await move(last, OLD)
+    else:
+        # From now on, the old release is refused, and both sides log why.
+        await to_thread(nodes.stop, last)
+        nodes.wipe(last)
+        nodes.run(last, OLD)
+        await to_thread(nodes.restart, last)
+        for slot, text in (
+            (followers[0], f"in slot {last} supports only 1; upgrade"),
+            (last, "table versions 2 to 2"),
+        ):
+            node = nodes.nodes[slot]
+            await to_thread(eventually, lambda text=text, node=node: text in node.log, text)
+        await load.goes_on()
+
+    if nodes.new == NATIVE:
+        await move(last, NATIVE)
+        await to_thread(wait_until_ready, *nodes.nodes)
+        for slot in await to_thread(nodes.leader_last):
+            await move(slot, PYTHON)
 
     inspected = await first.inspect("held")
     assert ([holder.token for holder in inspected.holders], inspected.waiter_count) == (
         [held.token], 3,
     )  # fmt: skip
     assert (await first.inspect("to")).holders[0].token == both.token
+    if had_sharing:
+        readers = (await first.inspect("readers")).holders
+        assert [holder.token for holder in readers] == [ticket.token for ticket in shared]
     await held.release()
     await asyncio.gather(*line)
     assert [place for _, place in sorted(served)] == [0, 1, 2]
 
-    await to_thread(nodes.stop, 2)
-    if had_sharing:
-        # The table version is the same, so a node can go back with its directory.
-        await to_thread(nodes.bring_back, 2, is_old=True)
-        await load.goes_on()
-        readers = (await first.inspect("readers")).holders
-        assert [holder.token for holder in readers] == [ticket.token for ticket in shared]
-        return
-
-    # From now on, the old release is refused, and both sides log why.
-    nodes.wipe(2)
-    nodes.run(2, is_old=True)
-    await to_thread(nodes.restart, 2)
-    for slot, text in ((0, "in slot 2 supports only 1; upgrade"), (2, "table versions 2 to 2")):
-        node = nodes.nodes[slot]
-        await to_thread(eventually, lambda text=text, node=node: text in node.log, text)
-    await load.goes_on()
-
 
 @pytest.mark.slow
+@pytest.mark.parametrize("commit", released.COMMITS)
+@pytest.mark.parametrize(
+    ("new", "has_tls"),
+    [(PYTHON, False), (NATIVE, False), (NATIVE, True)],
+    ids=["directly", "through-ticketingd", "through-ticketingd-with-tls"],
+)
 def test_a_cluster_is_upgraded_under_load_and_loses_nothing(nodes: Nodes) -> None:
     """REQ-UPGRADE-ALL, REQ-UPGRADE-PENDING, REQ-UPGRADE-RISES, REQ-UPGRADE-NEVERBACK"""
 
