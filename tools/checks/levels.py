@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from ticketing_conformance.adapters.languages import load_languages
+from ticketing_conformance.cluster.nodes import KINDS
 
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 from tools.checks.tasks import task_parts
@@ -34,7 +35,9 @@ CI_DAEMON_CASES = (
     "behaviour/wrong-secret",
     "behaviour/mtls",
 )
-CI_CLUSTER_CASES = ("a-queue-over-a-kill", "clients-find-the-leader", "held-back-waiters")
+CI_CLUSTER_CASES = ("a-queue-over-a-kill", "held-back-waiters")
+CI_MIXED_CLUSTER_CASE = "clients-find-the-leader"
+"""It kills a native leader, whose Python followers must then have all tickets."""
 CI_SEEDS = 8
 CI_RUST_SEEDS = (
     ("--node=native", "--first=57", "--seeds=3"),
@@ -83,6 +86,11 @@ def _after_daemon(part: Part) -> Part:
     """Return a part that builds ticketingd first."""
     build = ("cargo", "build", ENGINE_MANIFEST, "--locked", "--profile=checked", "-pticketingd")
     return replace(part, commands=[build, *part.commands], missing=lacks("cargo"))
+
+
+def _with_native_nodes(name: str, *words: str) -> Part:
+    """Return a part that runs cluster cases with ticketingd, while no other part runs."""
+    return replace(_after_daemon(harness(name, f"--daemon={DAEMON}", *words)), slots=SLOTS)
 
 
 def _with_rust_node(part: Part) -> Part:
@@ -190,6 +198,8 @@ class Levels:
         yield _rust_simulation("sim/few-in-rust", *CI_RUST_SEEDS)
         cases = (f"--case=cluster/{name}" for name in CI_CLUSTER_CASES)
         yield replace(harness("cluster/few", *cases), slots=SLOTS)
+        case = f"--case=cluster/{CI_MIXED_CLUSTER_CASE}"
+        yield _with_native_nodes("cluster/one-mixed", "--leader=native", case)
 
     def full(self) -> Iterator[Part]:
         """Everything except `bugs`, the soak tests and the benchmarks."""
@@ -203,6 +213,7 @@ class Levels:
         yield Part("mutants", [python("tools.mutants")], slots=CORES, builds=frozenset(["python"]))
         yield Part("sim/bugs", [python("ticketing_sim", "--bugs")], SIMULATOR, slots=CORES)
         yield _rust_simulation("sim/bugs-in-lockstep", ("--bugs", "--lockstep"))
+        yield _rust_simulation("sim/bugs-in-rust", ("--bugs", "--node=native"))
         yield Part("fuzz", [python("ticketing_fuzz")], {"PYTHONPATH": "server/fuzz"}, slots=CORES)
         yield from task_parts("fuzz")
         # Running these needs cargo-fuzz, so they are only compiled.
@@ -213,9 +224,12 @@ class Levels:
         yield Part("rust-fuzz-targets", targets, slots=CORES, missing=lacks("cargo"))
 
     def _with_all_clients(self) -> Iterator[Part]:
-        # These two run alone, because they race the protocol's fixed times and the elections.
+        # These run alone, because they race the protocol's fixed times and the elections.
         yield replace(harness("conformance/all"), slots=SLOTS)
         yield replace(harness("cluster/all", "--suite=cluster"), slots=SLOTS)
+        yield _with_native_nodes("cluster/native", "--suite=cluster")
+        for kind in KINDS:
+            yield _with_native_nodes(f"cluster/{kind}-leads", "--suite=cluster", f"--leader={kind}")
         daemon = f"--daemon={DAEMON}"
         suites = (f"--suite={suite}" for suite in ("identity", "mixed", *OTHER_SUITES))
         clients = harness("conformance/ticketingd-clients", daemon, "--with-server", *suites)
@@ -246,8 +260,8 @@ class Levels:
         runbooks = (str(path.relative_to(ROOT)) for path in sorted(ROOT.glob(RUNBOOKS)))
         yield replace(self._pytest("slow/runbooks", *runbooks), slots=1)
         yield _in_lockstep(Part("sim/seeds", [python("ticketing_sim")], SIMULATOR, CORES))
-        durable = (("--size=1", f"--node={node}") for node in ("native", "mixed"))
-        yield _rust_simulation("sim/durable-in-rust", *durable)
+        for node in ("native", "mixed"):
+            yield _rust_simulation(f"sim/{node}-nodes", (f"--node={node}",))
         yield self._pytest("slow/installs", *INSTALLS)
         for name, folder in PACKAGES_WITH_PYTEST.items():
             part = self._pytest(f"slow/{name}", f"{folder}/tests", "-m", "slow")
