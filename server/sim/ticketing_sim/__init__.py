@@ -18,4 +18,5 @@ substitute its own.
 - `world`: runs one seed with all these parts. `runs` and `__main__` run many seeds.
 - `bugs`: deliberately injected bugs, to check that the simulator finds them.
 - `seeding`: patches a bug into a module as it is imported. `tools.mutants` uses it too.
+- `native_build`, `native_seeding`: compile the Rust node, as it is or with a bug.
 """

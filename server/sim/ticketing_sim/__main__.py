@@ -22,6 +22,12 @@ from ticketing_sim.runs import (
 from ticketing_sim.variant import NATIVE_SHARES, Variant
 from ticketing_sim.world import SIZES, size_of
 
+_BUG_MODES = {
+    Variant(): bugs.PYTHON,
+    Variant(lockstep=True): bugs.LOCKSTEP,
+    Variant(node="native"): bugs.NATIVE,
+}
+
 
 def main(arguments: list[str]) -> int:
     """Run the seeds selected on the command line, and return the exit code."""
@@ -62,14 +68,16 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--bug", help="with --bugs: only this bug")
     chosen = parser.parse_args(arguments)
     variant = Variant(chosen.engine, chosen.node, chosen.lockstep)
-    if chosen.bugs and (variant.engine, variant.node) != ("python", "python"):
-        parser.error("--bugs only works with --engine python and --node python")
+    if chosen.bugs and variant not in _BUG_MODES:
+        parser.error(
+            f"--bugs works alone, with --lockstep or with --node native (got{variant.options()})"
+        )
     if variant.engine != "python" and find_spec("ticketing_engine") is None:
         parser.error(f"--engine {variant.engine} needs the package in server/engine")
     if variant.needs_rust_node and find_spec("ticketing_native") is None:
         parser.error("--node and --lockstep need the Rust node; install Rust, and use ./nox -s sim")
     if chosen.bugs:
-        return bugs.find_all(chosen.share, chosen.bug, is_lockstep=variant.lockstep)
+        return bugs.find_all(chosen.share, chosen.bug, _BUG_MODES[variant])
     if chosen.seed is not None:
         return _one(chosen.seed, chosen.simulated, chosen.trace, variant)
     chosen_seeds = seeds.of_ci()
@@ -81,9 +89,10 @@ def main(arguments: list[str]) -> int:
         chosen_seeds = iter(range(chosen.first, chosen.first + chosen.seeds))
     if chosen.size:
         chosen_seeds = (seed for seed in chosen_seeds if size_of(seed) in chosen.size)
-    # Other nodes play a seed differently, so the fixed seeds may then miss a rare event.
     is_ci = chosen.seconds is chosen.random is chosen.seeds is chosen.size is None
-    is_ci = is_ci and variant.node == "python"
+    if is_ci and variant.node != "python":
+        # Memory mode has no Rust node, so its events would prove nothing.
+        chosen_seeds = filter(size_of, chosen_seeds)
     return _several(chosen_seeds, chosen.simulated, variant, must_be_rare=is_ci)
 
 
@@ -113,7 +122,7 @@ def _several(
             print(f"  again: {replay_command(outcome.seed, simulated, variant)}", flush=True)
             print(f"  once it is fixed, add {outcome.seed} to KEPT in {seeds.__file__}")
     report(outcomes)
-    absent = missing(outcomes) if must_be_rare else []
+    absent = missing(outcomes, variant) if must_be_rare else []
     if absent:
         print(f"never happened: {', '.join(absent)}")
     return bool(failed or absent)

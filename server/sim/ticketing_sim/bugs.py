@@ -7,6 +7,8 @@ entry is stale, and the bug counts as missed.
 
 With lockstep, only the bugs of the Raft core are tried. The Rust core doesn't have them, and each
 must show as a difference between the two cores before any other check fails.
+
+With native nodes, each bug's table `rust` is used instead. It patches a copy of the Rust node.
 """
 
 from __future__ import annotations
@@ -19,8 +21,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
 
+from ticketing_sim.native_seeding import build_with
 from ticketing_sim.seeding import STALE_EXIT, Patch, Stale, check, plant
 
 if TYPE_CHECKING:
@@ -28,9 +32,12 @@ if TYPE_CHECKING:
 
 LIST = Path(__file__).with_name("bugs.toml")
 SEEDS_MAX = 50
+PYTHON, LOCKSTEP, NATIVE = "python", "lockstep", "native"
+"""The modes of a search."""
 _TIMEOUT_S = 900
 _FOUND_EXIT = 7
 _RAFT = "ticketing_server.raft."
+_NODE = tuple(f"ticketing_server.{name}." for name in ("cluster", "storage", "dispatcher"))
 _OUTSIDE_THE_CORE = f"{_RAFT}succession"
 """The core doesn't use this module. Its bug is in `followed_by`, which only `recover` calls, and
 which therefore has no counterpart in Rust."""
@@ -49,6 +56,15 @@ class Bug:
     patches: tuple[Patch, ...]
     breaks: str = ""
     """The expected error text, if the bug causes an exception rather than a failed check."""
+    rust: Bug | None = None
+    """The same bug in the Rust node."""
+    not_in_rust: str = ""
+    """Why the Rust node can't have this bug."""
+
+    @property
+    def is_in_node(self) -> bool:
+        """Whether the bug needs `rust` or `not_in_rust`."""
+        return any(patch.module.startswith(_NODE) for patch in self.patches)
 
     @property
     def is_in_raft_core(self) -> bool:
@@ -63,45 +79,74 @@ class Bug:
         return bool(outcome.failure)
 
 
+def _read(entry: dict[str, Any]) -> Bug:
+    patches = tuple(Patch(**patch) for patch in entry.get("patches", ()))
+    if "find" in entry:
+        patches += (Patch(entry["module"], entry["find"], entry["replace"]),)
+    head = {name: entry[name] for name in ("id", "about", "seeds")}
+    bug = Bug(
+        **head, first=entry.get("first", 0), patches=patches, breaks=entry.get("breaks", ""),
+        rust=_read(head | entry["rust"]) if "rust" in entry else None,
+        not_in_rust=entry.get("not_in_rust", ""),
+    )  # fmt: skip
+    if not 1 <= bug.seeds <= SEEDS_MAX or not patches:
+        raise ValueError(f"{bug.id}: {bug.seeds} seeds, {len(patches)} patches")
+    return bug
+
+
 def load_bugs(path: Path = LIST) -> list[Bug]:
     """Load the bug list, raising `ValueError` if it is invalid."""
     bugs: list[Bug] = []
     for entry in tomllib.loads(path.read_text(encoding="utf-8"))["bug"]:
-        patches = tuple(Patch(**patch) for patch in entry.get("patches", ()))
-        if "find" in entry:
-            patches += (Patch(entry["module"], entry["find"], entry["replace"]),)
-        head = entry["id"], entry["about"], entry["seeds"], entry.get("first", 0)
-        bug = Bug(*head, patches, entry.get("breaks", ""))
-        if not 1 <= bug.seeds <= SEEDS_MAX or not patches:
-            raise ValueError(f"{bug.id}: {bug.seeds} seeds, {len(patches)} patches")
+        bug = _read(entry)
         if bug.id in [other.id for other in bugs]:
             raise ValueError(f"{bug.id} is there twice")
         bugs.append(bug)
     return bugs
 
 
-def _seed_and_run(wanted: str, *, is_lockstep: bool) -> int:
+def _bugs_of(mode: str) -> list[Bug]:
+    if mode == NATIVE:
+        return [bug.rust for bug in load_bugs() if bug.rust is not None]
+    return [bug for bug in load_bugs() if bug.is_in_raft_core or mode == PYTHON]
+
+
+def _seed_and_run(wanted: str, mode: str = PYTHON) -> int:
     """Inject a bug, then run the simulation with one seed after another until it fails.
 
     This function must run in a separate process.
     """
-    bug = next(bug for bug in load_bugs() if bug.id == wanted)
-    try:
-        check(bug.patches)
-    except Stale as stale:
-        print(f"stale: {stale}")
-        return STALE_EXIT
-    plant(bug.patches)
+    bug = next(bug for bug in _bugs_of(mode) if bug.id == wanted)
+    with TemporaryDirectory(prefix="ticketing-bug-") as folder:
+        try:
+            if mode == NATIVE:
+                build_with(bug.patches, Path(folder))
+                sys.path.insert(0, folder)
+            else:
+                check(bug.patches)
+                plant(bug.patches)
+        except Stale as stale:
+            print(f"stale: {stale}")
+            return STALE_EXIT
+        except subprocess.CalledProcessError:
+            print(f"stale: no build; `python -m ticketing_sim.bugs {wanted} {mode}` shows why")
+            return STALE_EXIT
+        return _search(bug, mode)
+
+
+def _search(bug: Bug, mode: str) -> int:
     from ticketing_sim.runs import play
     from ticketing_sim.variant import Variant
     from ticketing_sim.world import size_of
 
+    is_lockstep = mode == LOCKSTEP
+    variant = Variant(node="native" if mode == NATIVE else "python", lockstep=is_lockstep)
     crash = ""
     for number, seed in enumerate(range(bug.first, bug.first + bug.seeds)):
-        if is_lockstep and not size_of(seed):
+        if mode != PYTHON and not size_of(seed):
             continue
-        outcome = play(seed, variant=Variant(lockstep=is_lockstep))
-        if outcome.is_difference if is_lockstep else bug.is_found(outcome):
+        outcome = play(seed, variant=variant)
+        if outcome.is_difference or (bug.is_found(outcome) and not is_lockstep):
             print(f"{number + 1} seeds, by seed {seed}: {outcome.failure.splitlines()[0]}")
             return _FOUND_EXIT
         if outcome.failure and is_lockstep:
@@ -113,14 +158,14 @@ def _seed_and_run(wanted: str, *, is_lockstep: bool) -> int:
     return 0
 
 
-def find(bug: Bug, *, is_lockstep: bool = False) -> tuple[bool, str]:
+def find(bug: Bug, mode: str = PYTHON) -> tuple[bool, str]:
     """Run the simulator with a bug injected.
 
     Return whether the simulator found the bug, along with the last line of its output.
     """
     try:
         done = subprocess.run(
-            [sys.executable, "-m", "ticketing_sim.bugs", bug.id, *["--lockstep"] * is_lockstep],
+            [sys.executable, "-m", "ticketing_sim.bugs", bug.id, mode],
             capture_output=True, text=True, timeout=_TIMEOUT_S, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired:
@@ -129,18 +174,17 @@ def find(bug: Bug, *, is_lockstep: bool = False) -> tuple[bool, str]:
     return done.returncode == _FOUND_EXIT, lines[-1] if lines else f"exit {done.returncode}"
 
 
-def find_all(share: str, only: str | None, *, is_lockstep: bool = False) -> int:
+def find_all(share: str, only: str | None, mode: str = PYTHON) -> int:
     """Check whether the simulator finds the listed bugs, and return the exit code.
 
     `share` selects a shard of the list, such as 1/4 for the first of four. If `only` is set, just
     the bug with that id is checked.
     """
     number, shares = (int(part) for part in share.split("/"))
-    bugs = [bug for bug in load_bugs() if bug.is_in_raft_core or not is_lockstep]
-    bugs = [bug for bug in bugs if only in (None, bug.id)][number - 1 :: shares]
+    bugs = [bug for bug in _bugs_of(mode) if only in (None, bug.id)][number - 1 :: shares]
     missed = 0
     with ThreadPoolExecutor(os.cpu_count() or 1) as threads:
-        results = threads.map(partial(find, is_lockstep=is_lockstep), bugs)
+        results = threads.map(partial(find, mode=mode), bugs)
         for bug, (is_found, how) in zip(bugs, results, strict=True):
             missed += not is_found
             print(f"{'found ' if is_found else 'MISSED'} {bug.id}: {how[:200]}", flush=True)
@@ -149,4 +193,4 @@ def find_all(share: str, only: str | None, *, is_lockstep: bool = False) -> int:
 
 
 if __name__ == "__main__":
-    raise SystemExit(_seed_and_run(sys.argv[1], is_lockstep="--lockstep" in sys.argv))
+    raise SystemExit(_seed_and_run(*sys.argv[1:]))

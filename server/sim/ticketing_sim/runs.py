@@ -39,6 +39,10 @@ RARE = (
     "disaster: the successor only grows", "node stopped-replaced", "node stopped-gave-way",
 )  # fmt: skip
 """Events that must happen at least once in every CI run."""
+NOT_IN_RUST = ("version 3 granted", "version 3 undecided")
+"""The events of `RARE` that a seed with Rust nodes can't have, because they lack version 3."""
+ONLY_IN_RUST = ("entries read after a start", "entry read for a peer", "snapshot rebuilt in Rust")
+"""Further events that must happen if the seeds have Rust nodes."""
 
 
 @dataclass
@@ -141,6 +145,9 @@ def report(outcomes: list[Outcome]) -> None:
         print(f"  {count:8} {name}")
 
 
-def missing(outcomes: list[Outcome]) -> list[str]:
-    """Return the events in `RARE` that did not occur in any run."""
-    return [name for name in RARE if not any(outcome.counters[name] for outcome in outcomes)]
+def missing(outcomes: list[Outcome], variant: Variant = PYTHON_ONLY) -> list[str]:
+    """Return the rare events that this variant can cause, and that occurred in no run."""
+    wanted = list(RARE)
+    if variant.node != "python":
+        wanted = [name for name in (*RARE, *ONLY_IN_RUST) if name not in NOT_IN_RUST]
+    return [name for name in wanted if not any(outcome.counters[name] for outcome in outcomes)]

@@ -1,0 +1,36 @@
+"""Compiles `ticketing_native`, through which the simulator and the tests call the Rust node.
+
+The tools import this module before anything is installed, so it uses only the standard library.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+_MODULE = "ticketing_native"
+FILE_NAME = _MODULE + (".pyd" if os.name == "nt" else ".so")
+"""The name under which Python finds the library."""
+
+
+def build(workspace: Path, python: str, *options: str) -> Path:
+    """Build the module for this interpreter with these cargo options, and return the library.
+
+    Raises `CalledProcessError` if cargo fails. Its messages go to the standard error.
+    """
+    command = ["cargo", "rustc", "--locked", "-pticketing-sim-node", *options]
+    command.append("--message-format=json-render-diagnostics")
+    if sys.platform == "darwin":
+        command += ["--", "-Clink-arg=-undefined", "-Clink-arg=dynamic_lookup"]
+    # An extension module takes Python's symbols from the process that loads it.
+    names = {**os.environ, "PYO3_BUILD_EXTENSION_MODULE": "1", "PYO3_PYTHON": python}
+    done = subprocess.run(command, cwd=workspace, env=names, stdout=subprocess.PIPE, check=True)
+    (built,) = (
+        Path(message["filenames"][0])
+        for message in map(json.loads, done.stdout.splitlines())
+        if message["reason"] == "compiler-artifact" and message["target"]["name"] == _MODULE
+    )
+    return built
