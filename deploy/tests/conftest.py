@@ -1,16 +1,36 @@
-"""Opens the Deploy page in a browser."""
+"""Opens the Deploy page in a browser, and builds ticketingd."""
 
 from __future__ import annotations
 
+import os
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from containers import START_TIMEOUT_S
+from containers import DEPLOY, START_TIMEOUT_S
 from form import PAGE, Form
+
+
+@pytest.fixture(scope="session")
+def daemon() -> Path:
+    """The program ticketingd. The variable TICKETINGD names a build to use."""
+    if built := os.environ.get("TICKETINGD"):
+        return Path(built).absolute()
+    if shutil.which("cargo") is None:
+        pytest.skip("cargo is missing: https://rustup.rs")
+    build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
+    subprocess.run(build, cwd=DEPLOY.parent / "server/engine", check=True)
+    return DEPLOY.parent / "server/engine/target/checked/ticketingd"
+
+
+@pytest.fixture(scope="module", params=["ticketing-server", "ticketingd"])
+def native(request: pytest.FixtureRequest) -> Path | None:
+    """Runs a test with each server: None for ticketing-server, and then the path of ticketingd."""
+    return request.getfixturevalue("daemon") if request.param == "ticketingd" else None
 
 
 @pytest.fixture(scope="module")

@@ -40,6 +40,8 @@ class Container:
     """Maps the deployment's names, addresses and directories to their local equivalents."""
     log: Path
     http_port: int = 5228
+    program: Path | None = None
+    """The program to run in place of the command's first word."""
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
     def translate(self, text: str) -> str:
@@ -54,7 +56,7 @@ class Container:
 
     def start(self) -> None:
         """Start the server without waiting for it to be ready."""
-        program = Path(sys.executable).with_name(Path(self.command[0]).name)
+        program = self.program or Path(sys.executable).with_name(Path(self.command[0]).name)
         given = {name: self.translate(text) for name, text in self.environment.items()}
         # The image's PATH lists directories that don't exist on this machine.
         given.pop("PATH", None)

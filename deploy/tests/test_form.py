@@ -37,20 +37,16 @@ HOSTS = [f"{letter}.example" for letter in "abcde"]
 
 
 @pytest.fixture
-def program(mode: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> str:
-    """The mode's server, which is on the PATH. The variable TICKETINGD names a build to use."""
+def program(
+    mode: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> str:
+    """The mode's server, which is on the PATH."""
     if mode != "memory":
         return "ticketing-server"
-    engine = DEPLOY.parent / "server/engine"
-    if not (built := os.environ.get("TICKETINGD")):
-        if shutil.which("cargo") is None:
-            pytest.skip("cargo is missing: https://rustup.rs")
-        build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
-        subprocess.run(build, cwd=engine, check=True)
-        built = str(engine / "target/checked/ticketingd")
-    monkeypatch.setenv("PATH", str(Path(built).parent), prepend=os.pathsep)
+    folder = request.getfixturevalue("daemon").parent
+    monkeypatch.setenv("PATH", str(folder), prepend=os.pathsep)
     (tmp_path / "programs").mkdir()
-    (tmp_path / "programs/bin").symlink_to(Path(built).parent)
+    (tmp_path / "programs/bin").symlink_to(folder)
     return "ticketingd"
 
 

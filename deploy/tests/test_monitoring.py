@@ -10,6 +10,7 @@ import re
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
@@ -18,7 +19,7 @@ import ticketing.sync
 import yaml
 from containers import DEPLOY
 from prometheus_client.parser import text_string_to_metric_families
-from ticketing_server.testing import LEADER_TIMEOUT_S, ServerThread, free_ports, make_certificates
+from ticketing_server.testing import LEADER_TIMEOUT_S, ServerProcess, free_ports, make_certificates
 
 MONITORING = DEPLOY / "monitoring"
 METRIC = re.compile(r"\b((?:ticketing|process)_\w+)(?:\{([^}]*)\})?")
@@ -44,7 +45,7 @@ def panels() -> Iterator[tuple[str, str]]:
             yield panel["title"], target["expr"]
 
 
-def scrape(server: ServerThread) -> Exported:
+def scrape(server: ServerProcess) -> Exported:
     """Return the labels of all samples, grouped by sample name."""
     with urlopen(f"{server.http_url}/metrics", timeout=10) as page:
         families = text_string_to_metric_families(page.read().decode())
@@ -60,7 +61,7 @@ def add(exported: Exported, more: Exported) -> None:
 
 
 @pytest.fixture(scope="module")
-def exported(tmp_path_factory: pytest.TempPathFactory) -> Exported:
+def exported(native: Path | None, tmp_path_factory: pytest.TempPathFactory) -> Exported:
     """Return the metrics of servers on which nothing has gone wrong yet.
 
     Prometheus misses the first increase of a series that appears only with that increase.
@@ -69,12 +70,14 @@ def exported(tmp_path_factory: pytest.TempPathFactory) -> Exported:
     made = make_certificates(folder)
     ports = iter(free_ports(6))
     nodes = ",".join(f"127.0.0.1:{next(ports)}/127.0.0.1:{next(ports)}" for _ in range(3))
-    servers = [ServerThread(tls_cert=str(made.server_cert), tls_key=str(made.server_key))]
+    servers = [ServerProcess(tls_cert=str(made.server_cert), tls_key=str(made.server_key))]
     for slot in "012":
-        servers.append(ServerThread(cluster=nodes, slot=slot, data_dir=str(folder / slot)))
+        servers.append(ServerProcess(cluster=nodes, slot=slot, data_dir=str(folder / slot)))
     found: Exported = {}
     with ExitStack() as stack:
         for server in servers:
+            if native:
+                server.program = [str(native)]
             stack.enter_context(server)
         tls = ticketing.sync.TlsOptions(ca_file=made.ca)
         stack.enter_context(ticketing.sync.connect(servers[0].url, tls=tls))

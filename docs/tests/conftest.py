@@ -4,22 +4,42 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import pytest
-from machines import PROGRAMS, Site
-from runbooks import Reader
+from machines import DAEMON, PROGRAMS, REFERENCE, Site
+from runbooks import NOT_WITH_DAEMON, Reader
+
+from tools.environments import ROOT
 
 
-@pytest.fixture
-def site(tmp_path: Path) -> Iterator[Site]:
+@pytest.fixture(scope="session")
+def daemon() -> Path:
+    """The program ticketingd. The variable TICKETINGD names a build to use."""
+    if built := os.environ.get("TICKETINGD"):
+        return Path(built)
+    if shutil.which("cargo") is None:
+        pytest.skip("cargo is missing: https://rustup.rs")
+    build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
+    subprocess.run(build, cwd=ROOT / "server/engine", check=True)
+    return ROOT / "server/engine/target/checked/ticketingd"
+
+
+@pytest.fixture(params=[REFERENCE, DAEMON])
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
+    """The machines. A test runs once with each server, unless it is in `NOT_WITH_DAEMON`."""
+    if request.param == DAEMON and (reason := NOT_WITH_DAEMON.get(request.node.originalname)):
+        pytest.skip(reason)
     if os.geteuid() != 0:
         pytest.skip("machines with their own network and /etc need root")
     if missing := [program for program in PROGRAMS if shutil.which(program) is None]:
         pytest.skip(f"these programs are missing: {', '.join(missing)}")
-    with closing(Site(tmp_path)) as made:
+    needs_daemon = request.param == DAEMON or "daemon" in request.fixturenames
+    daemon = request.getfixturevalue("daemon") if needs_daemon else None
+    with closing(Site(tmp_path, request.param, daemon)) as made:
         yield made
 
 

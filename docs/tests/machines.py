@@ -23,8 +23,9 @@ from tools.environments import ROOT
 
 WAIT_S = 90 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 NAMES = "abcde"
+REFERENCE, DAEMON = "ticketing-server", "ticketingd"
 PYTHONPATH = os.environ.get("PYTHONPATH", "")
-PROGRAMS = ("unshare", "nsenter", "setpriv", "ip", "nft", "curl", "useradd", "openssl")
+PROGRAMS = ("unshare", "nsenter", "setpriv", "ip", "nft", "curl", "useradd", "openssl", "cc")
 _PATH = f"{Path(__file__).with_name('bin')}:{Path(sys.executable).parent}:{os.environ['PATH']}"
 _BOOT = """
     cp -a /etc etc; mkdir -p lib/service; chmod 777 lib/service; chmod 755 lib
@@ -50,8 +51,10 @@ def _setup_blocks() -> list[str]:
 class Machine:
     """One machine. All of its processes end when it is closed."""
 
-    def __init__(self, folder: Path, address: str) -> None:
+    def __init__(self, folder: Path, address: str, program: str = REFERENCE) -> None:
         self.folder, self.address, self.home = folder, address, folder / "home"
+        self.program = program
+        """The server that `install` takes from the current source."""
         self.host = f"{folder.name}.example"
         self.variables = {"PATH": _PATH, "PYTHONPATH": PYTHONPATH}
         self.profile = ""
@@ -105,6 +108,9 @@ class Machine:
     def status(self) -> dict[str, Any]:
         return json.loads(self.get("/status"))
 
+    def runs_daemon(self) -> bool:
+        return self.run("cat /proc/$(cat /var/lib/service/pid)/comm").strip() == DAEMON
+
     def wait_until_ready(self) -> None:
         eventually(lambda: self.get("/readyz") == "ready\n", f"{self.host} is ready")
 
@@ -138,9 +144,13 @@ class Machine:
         return int(file.read_text())
 
     def install(self, commit: str = "") -> None:
-        """Use a released server from the next start on, or by default the current one."""
+        """Use a released ticketing-server from the next start on, or by default `program`."""
         source = released.export(commit) / "server/src" if commit else PYTHONPATH
         self.variables["PYTHONPATH"] = str(source)
+        change = f"/^ExecStart=/s|[^/]*$|{REFERENCE if commit else self.program}|"
+        self.run(
+            f"sed -i '{change}' /etc/systemd/system/ticketing.service; systemctl daemon-reload"
+        )
 
     def crash(self) -> None:
         self.run("systemctl kill --signal=KILL ticketing")
@@ -153,8 +163,10 @@ class Machine:
 class Site:
     """The servers' machines, and the office."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, program: str, daemon: Path | None) -> None:
+        """The machines run `program`. If `daemon` is given, they have that build of ticketingd."""
+        self.folder, self.program = folder, program
+        self._path = f"{_PATH}:{daemon.parent}" if daemon else _PATH
         self.machines: list[Machine] = []
         self.office = Machine(folder / "office", "192.0.2.100")
         self.office.run(f"""
@@ -173,7 +185,8 @@ class Site:
     def add(self, slot: int) -> Machine:
         """Set up one more machine as the page says, except for installing the packages."""
         name = NAMES[len(self.machines)]
-        machine = Machine(self.folder / name, f"192.0.2.{len(self.machines) + 1}")
+        machine = Machine(self.folder / name, f"192.0.2.{len(self.machines) + 1}", self.program)
+        machine.variables["PATH"] = self._path
         self.machines.append(machine)
         cable = (
             f"ip link add to-{name} master switch up type veth peer eth0 netns {machine.init.pid}"
@@ -188,6 +201,7 @@ class Site:
         install = _setup_blocks()[1]
         machine.run("mkdir -p /etc/systemd/system\n" + install[install.index("useradd") :])
         machine.set(slot=str(slot))
+        machine.install()
         self.publish_names()
         return machine
 
@@ -204,6 +218,8 @@ class Site:
             list(pool.map(lambda machine: machine.run(_setup_blocks()[2]), machines))
         for machine in machines:
             machine.wait_until_ready()
+            if machine.variables["PYTHONPATH"] == PYTHONPATH:
+                assert machine.runs_daemon() == (self.program == DAEMON)
         self.use(machines)
 
     def cluster(self, commit: str = "") -> list[Machine]:

@@ -24,6 +24,16 @@ from tools.environments import ROOT
 FOLDER = ROOT / "docs/operate"
 FOLLOWED: set[str] = set()
 """The sections that have a test, as `page.md#anchor`. A page's first section is just `page.md`."""
+_MOVES = "it starts with ticketing-server, and moves to ticketingd itself"
+NOT_WITH_DAEMON = {
+    "test_the_console_ends_a_ticket": "ticketingd has no console",
+    "test_a_durable_server_keeps_its_tickets_in_both_directions": _MOVES,
+    "test_a_cluster_keeps_its_tickets_in_both_directions": _MOVES,
+    "test_the_checks_find_what_ticketingd_lacks": _MOVES,
+    "test_each_server_starts_from_the_backup_of_the_other": _MOVES,
+    "test_the_admin_port_of_each_server_admits_its_clients": _MOVES,
+}
+"""The tests whose machines don't start with ticketingd, and why. All others run with both."""
 _BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 _PLACEHOLDER = re.compile(r"[A-Z]+")
 

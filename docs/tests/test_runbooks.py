@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 from pathlib import Path
 
-from runbooks import FOLLOWED, Reader, sections
+from runbooks import FOLLOWED, NOT_WITH_DAEMON, Reader, sections
 
 PAGE = """# Title
 
@@ -20,10 +20,19 @@ Read `applied` in `ticketing-admin status`, pass `--yes` or `--no-such-flag N`, 
 """
 
 
+def import_tests() -> set[str]:
+    """Import the tests of the runbooks, and return the names in their modules."""
+    paths = Path(__file__).parent.glob("test_runbooks_*.py")
+    return {name for path in paths for name in dir(importlib.import_module(path.stem))}
+
+
 def test_every_section_has_a_test() -> None:
-    for path in Path(__file__).parent.glob("test_runbooks_*.py"):
-        importlib.import_module(path.stem)
+    import_tests()
     assert set(sections()) == FOLLOWED
+
+
+def test_the_tests_that_leave_out_ticketingd_exist() -> None:
+    assert set(NOT_WITH_DAEMON) <= import_tests()
 
 
 def test_a_block_that_is_not_run_and_a_field_that_is_not_shown_are_noticed(tmp_path: Path) -> None:

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
-import subprocess
-from pathlib import Path
 
 import pytest
 from machines import Machine, Site, eventually
 from runbooks import Reader, follows
 from test_runbooks_recovery import RESTORE, choose
 
-from tools.environments import ROOT
-
-pytestmark = pytest.mark.slow
-CHECK, THERE, BACK = "move.md#check-first", "move.md#move-to-ticketingd", "move.md#move-back"
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("daemon")]
+THERE, BACK = "move.md#move-to-ticketingd", "move.md#move-back"
+VERSION_3, TOOLS = "move.md#clients-of-protocol-version-3", "move.md#tools"
+CERTIFICATES, LIMITS = "move.md#settings-and-certificates", "move.md#limits"
 BACKUP = "backup.md#take-a-backup"
 ADMIN_SECRET = "/etc/ticketing/admin-secret"
 GRPC_CALL = f"""
@@ -27,26 +23,21 @@ call = grpc.insecure_channel("127.0.0.1:5229").unary_unary(f"/{{service.full_nam
 secret = open("{ADMIN_SECRET}").read().strip()
 assert call(b"", metadata=[("authorization", "Bearer " + secret)])
 """
+VERSION_3_CLIENT = """
+import sys, time
+from ticketing_conformance.server_suite.raw import Target
+from ticketing_conformance.server_suite.raw_v3 import RawV3Client
+secret = open("secret", "rb").read().strip()
+client = RawV3Client(Target(sys.argv[1], 5226), secret, cluster_id=bytes.fromhex(sys.argv[2]))
+time.sleep(86_400)
+"""
 
 
 @pytest.fixture
-def daemon() -> Path:
-    """The program ticketingd. The variable TICKETINGD names a build to use."""
-    if built := os.environ.get("TICKETINGD"):
-        return Path(built)
-    if shutil.which("cargo") is None:
-        pytest.skip("cargo is missing: https://rustup.rs")
-    build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
-    subprocess.run(build, cwd=ROOT / "server/engine", check=True)
-    return ROOT / "server/engine/target/checked/ticketingd"
-
-
-@pytest.fixture
-def server(site: Site, daemon: Path) -> Machine:
+def server(site: Site) -> Machine:
     """A durable ticketing-server, on a machine that also has ticketingd and a client."""
     machine = site.single()
-    machine.variables |= site.office.variables
-    machine.variables["PATH"] += f":{daemon.parent}"
+    machine.variables = site.office.variables | machine.variables
     machine.run(f"echo 127.0.0.1 localhost {machine.host} > /etc/hosts")
     return machine
 
@@ -60,57 +51,141 @@ def token_of(ticket: str) -> int:
     return int(ticket.partition(":")[0])
 
 
-@follows("move.md", CHECK, THERE, BACK)
+def move(reader: Reader, section: str, machine: Machine, *, is_node: bool = False) -> None:
+    """Change a machine's program as a section says, and restart it."""
+    _, restart_server, restart_node = reader.blocks(THERE)
+    reader.run(reader.blocks(section)[0], machine)
+    reader.run(restart_node if is_node else restart_server, machine)
+    assert machine.runs_daemon() == (section == THERE)
+
+
+def limits_of(machine: Machine) -> list[float]:
+    pattern = r'(?m)^ticketing_limit{resource="(?:connections|held_keys|waiters)"} (\S+)'
+    limits = sorted(map(float, re.findall(pattern, machine.get("/metrics"))))
+    assert len(limits) == 3
+    return limits
+
+
+def check_first(reader: Reader, *machines: Machine) -> None:
+    for machine in machines:
+        assert reader.run(reader.blocks(VERSION_3)[0], machine).split()[1] == "off"
+        assert "would start" in reader.run(*reader.blocks(CERTIFICATES), machine)
+        reader.run(*reader.blocks(LIMITS), machine)
+
+
 def test_a_durable_server_keeps_its_tickets_in_both_directions(
     server: Machine, reader: Reader
 ) -> None:
     first = acquire(server, "first")
-
-    (compare,) = reader.blocks(CHECK)
-    token_file = "/etc/ticketing/console-token"
-    lacking = {"listen_v3": "127.0.0.1:5226", "http_host": "a", "http_token_file": token_file}
-    for name, value in lacking.items():
-        server.set(**{name: value})
-        assert f"TICKETING_{name.upper()} is not supported" in reader.run(compare, server, code=2)
-        server.set(**{name: ""})
-    server.set(max_memory="1GiB")
-    limits = reader.run(compare, server)
-    for name in ("max-waiters", "max-held-keys"):
-        in_python, in_daemon = map(int, re.findall(rf"(?m)^{name} +(\d+)", limits))
-        assert in_python < in_daemon
-    reader.get(server, "/status")
-
+    check_first(reader, server)
     reader.run(*reader.blocks(BACKUP), server)
-    reader.run(*reader.blocks(THERE), server)
-    assert "/usr/local/bin/ticketingd" in reader.saw(
-        server.run("cat /etc/systemd/system/ticketing.service")
-    )
-    assert 'engine="ticketingd"' in server.get("/metrics")
+    move(reader, THERE, server)
     acquire(server, "first", code=75)
     second = acquire(server, "second")
     assert token_of(second) > token_of(first)
     assert "second" in reader.admin(server, "tickets")
 
-    reader.run(*reader.blocks(BACK), server)
-    assert 'engine="ticketingd"' not in server.get("/metrics")
+    move(reader, BACK, server)
     for key in ("first", "second"):
         acquire(server, key, code=75)
     assert token_of(acquire(server, "third")) > token_of(second)
 
 
+@follows("move.md", LIMITS, THERE, BACK)
+def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Reader) -> None:
+    machines = [site.add(slot) for slot in range(3)]
+    for machine in machines:
+        machine.set(max_memory="1GiB")
+    site.start(machines)
+    site.start_job()
+    token = site.take("held")
+    site.office.run("ticketing run held -- touch got > waiter.log 2>&1 &")
+    eventually(lambda: site.leader().status()["waiters"], "a client waits")
+    a, b, _ = machines
+    limits = limits_of(a)
+    both = "ticketing-server --print-settings; ticketingd --print-settings"
+    derived = a.run(f"set -a; . /etc/ticketing/environment; {both}")
+    for name in ("max-waiters", "max-held-keys"):
+        in_python, in_daemon = map(int, re.findall(rf"(?m)^{name} +(\d+)", derived))
+        assert in_python < in_daemon
+    check_first(reader, *machines)
+    reader.run(*reader.blocks(BACKUP), a)
+
+    tokens = [token]
+    for section in (THERE, BACK):
+        for slot, machine in enumerate(machines):
+            move(reader, section, machine, is_node=True)
+            reader.saw(machine.run("cat /etc/systemd/system/ticketing.service"))
+            assert limits_of(machine) == limits
+            if (leader := site.leader()) is not machine:
+                leader.admin(f"transfer --to {slot}")
+                eventually(lambda m=machine: site.leader() is m, "the moved node leads")
+            site.expect_job()
+            assert site.is_refused("held")
+            tokens.append(site.take())
+            for each in machines:
+                each.wait_until_ready()
+    assert tokens == sorted(set(tokens))
+    assert not any("version_3_peer" in machine.log for machine in machines)
+    assert not (site.office.home / "got").exists()
+    site.office.run(f"ticketing release {token}:held")
+    eventually((site.office.home / "got").exists, "the waiter gets the key")
+
+    # No node is restarted while another is down.
+    b.crash()
+    started = a.run("cat /var/lib/service/pid")
+    reader.run(reader.blocks(THERE)[2], a, code=7)
+    assert a.run("cat /var/lib/service/pid") == started
+    # The first test restarts a single server.
+    reader.use(reader.blocks(THERE)[1])
+    reader.admin(a, "status")
+
+
+@follows("move.md#check-first", VERSION_3, TOOLS, CERTIFICATES)
+def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> None:
+    a, b, _ = machines = [site.add(slot) for slot in range(3)]
+    a.set(listen_v3="0.0.0.0:5226")
+    site.start(machines)
+    setting, connections = reader.blocks(VERSION_3)
+    (check,) = reader.blocks(CERTIFICATES)
+    assert "0.0.0.0:5226" in reader.run(setting, a)
+    assert "TICKETING_LISTEN_V3 is not supported" in reader.run(check, a, code=2)
+    assert not reader.run(connections, a, code=1)
+    (site.office.home / "old.py").write_text(VERSION_3_CLIENT)
+    cluster_id = a.status()["node"]["cluster_id"]
+    site.office.run(f"python old.py {a.host} {cluster_id} > old.log 2>&1 &")
+    eventually(lambda: a.attempt(connections).stdout.endswith(" 1.0\n"), "the client is counted")
+    reader.run("ticketing ping", site.office)
+
+    # The reader overlooks node 0.
+    check_first(reader, b)
+    move(reader, THERE, b, is_node=True)
+    eventually(lambda: "version_3_peer" in reader.saw(b.log), "the moved node warns")
+    for path in ("/status", "/readyz"):
+        reader.get(b, path)
+    reader.admin(b, "status")
+
+    a.set(listen_v3="")
+    a.run("""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=Node \\
+        -keyout /etc/ticketing/other.key -out /etc/ticketing/other.pem""")
+    a.set(peer_tls_cert="/etc/ticketing/other.pem", peer_tls_key="/etc/ticketing/other.key")
+    assert "P-256" in reader.run(check, a, code=2)
+    assert a.get("/readyz") == "ready\n"
+
+
 @follows(BACKUP)
 def test_each_server_starts_from_the_backup_of_the_other(server: Machine, reader: Reader) -> None:
     stop, restore, start = reader.blocks(RESTORE)
-    for move, key in ((THERE, "first"), (BACK, "second")):
+    for section, key in ((THERE, "first"), (BACK, "second")):
         token = token_of(acquire(server, key))
         server.run("rm -f backup.snap")
         reader.run(*reader.blocks(BACKUP), server)
-        reader.run(*reader.blocks(move), server)
+        move(reader, section, server)
         reader.run(stop, server)
         choose(reader, server, token, grace="0s")
         reader.run(restore, server)
         reader.run(start, server)
-        assert ('engine="ticketingd"' in server.get("/metrics")) == (move == THERE)
+        assert server.runs_daemon() == (section == THERE)
         acquire(server, key, code=75)
         assert token_of(acquire(server, f"after-{key}")) > token
 
@@ -135,7 +210,7 @@ def test_the_admin_port_of_each_server_admits_its_clients(server: Machine, reade
     server.run("python call.py")
     reader.understands("authorization: Bearer SECRET")
 
-    reader.run(*reader.blocks(THERE), server)
+    move(reader, THERE, server)
     administer()
     server.run("python call.py", code=1)
     eventually(lambda: "admin_denied" in server.log, "the server logs the gRPC call")

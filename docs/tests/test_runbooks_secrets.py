@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 import yaml
-from machines import Machine, Site, eventually
+from machines import DAEMON, Machine, Site, eventually
 from runbooks import Reader, follows
 
 from tools.environments import ROOT
@@ -70,6 +70,10 @@ def test_the_cluster_secret_changes_without_cutting_off_a_node(site: Site, reade
     a, b, c = machines = site.cluster()
     site.start_job()
     make, *rounds, check = reader.blocks(CLUSTER_SECRET)
+
+    def values(machine: Machine) -> list[float]:
+        return [float(line.split()[1]) for line in reader.run(check, machine).splitlines()]
+
     reader.run(make, a)
     a.copy("old-cluster-secret", b, c)
     a.copy("new-cluster-secret", b, c)
@@ -79,7 +83,7 @@ def test_the_cluster_secret_changes_without_cutting_off_a_node(site: Site, reade
             reloading(reader, block, machine, "peers")
             assert not is_cut_off(machine, machines), block
         for machine in machines:
-            eventually(lambda m=machine: reader.run(check, m).count(" 1.0\n") == 2, "all are up")
+            eventually(lambda m=machine: values(m) == [1, 1], "all are up")
     site.expect_job()
     assert a.run("cat /etc/ticketing/cluster-secret") == a.run("cat new-cluster-secret")
 
@@ -133,7 +137,7 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     (server.folder / "etc/ticketing/access").write_text(access)
     server.set(access_file="/etc/ticketing/access")
     server.run("systemctl restart ticketing", code=1)
-    assert "default" in reader.saw(server.log.rpartition("ticketing-server:")[2])
+    assert "default" in reader.saw(server.log.rpartition(f"{site.program}:")[2])
 
     (server.folder / "etc/ticketing/secret").write_text(secrets)
     server.run("systemctl start ticketing")
@@ -202,6 +206,9 @@ def test_a_node_that_presents_a_new_authority_too_early_is_cut_off(
     for block in (trust, present):
         reloading(reader, block, b, "peers")
     assert is_cut_off(b, machines)
+    # The old and the new authority have the same name.
+    cause = "is not in --peer-tls-ca" if site.program == DAEMON else "the certificate was rejected"
+    eventually(lambda: any(cause in each.log for each in machines), "a log names the cause")
 
 
 @follows("tls.md")

@@ -112,9 +112,9 @@ def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None
     site.take("job")
     reader.saw((ROOT / "deploy/systemd/ticketing.service").read_text())
 
-    # Only a large table's snapshot has a process that can fail, so this checks just the name.
-    driver = (ROOT / "server/src/ticketing_server/driver").glob("*.py")
-    assert any('"snapshot_failed"' in file.read_text() for file in driver)
+    # Only a large table's snapshot is made in the background, so this checks just the name.
+    for driver in ("src/ticketing_server/driver/*.py", "engine/ticketingd/src/driver/*.rs"):
+        assert any('"snapshot_failed"' in it.read_text() for it in ROOT.glob(f"server/{driver}"))
     reader.understands("snapshot_failed")
     reader.get(server, "/metrics")
     server.run("rm -r /var/lib/ticketing")

@@ -8,18 +8,13 @@ from pathlib import Path
 
 import pytest
 import ticketing_server.web
-from machines import PYTHONPATH, Site, eventually
+from machines import DAEMON, Site, eventually
 from runbooks import Reader, follows
 
 from tools.environments import ROOT
 
 pytestmark = pytest.mark.slow
-FAST_CLOCK = """
-import time
-real_ns = time.time_ns
-time.time_ns = lambda: real_ns() + 3_600 * 10**9
-time.time = lambda: time.time_ns() / 10**9
-"""
+SHIFTED_CLOCK = ROOT / "integrations/tests/shifted_clock.c"
 
 
 @follows("admin.md", "admin.md#release-a-teams-tickets")
@@ -89,8 +84,9 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
 def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     site.take("'a \"b\\'", "--shared")
-    for path in ("/", "/healthz", "/readyz", "/status"):
+    for path in ("/healthz", "/readyz", "/status"):
         reader.get(server, path)
+    assert ("<html" in server.get(reader.saw("/"))) == (site.program != DAEMON)
     assert "\nprocess_open_fds " in reader.get(server, "/metrics")
     reader.understands("process_…")
 
@@ -109,16 +105,26 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     eventually(lambda: r'"a \x22b\x5c"' in server.log, "the log escapes the key")
     reader.understands('"', "\\", r"\xNN")
 
+    server.set(data_dir="", restart_grace="0")
+    server.run("systemctl restart ticketing")
+    assert ('"tickets"' in server.get("/status")) == (site.program != DAEMON)
+    for setting in ({"http_host": "a"}, {"http_token_file": "/etc/ticketing/console-token"}):
+        server.set(http_host="")
+        server.set(**setting)
+        server.run("systemctl restart ticketing")
+        assert server.status()["tickets"] == 0
+    reader.understands(DAEMON)
+
 
 @follows("monitoring.md#warnings-about-safety")
 def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> None:
     machines = [site.add(slot) for slot in range(3)]
-    (machines[2].folder / "etc/clock").mkdir()
-    (machines[2].folder / "etc/clock/sitecustomize.py").write_text(FAST_CLOCK)
-    machines[2].variables["PYTHONPATH"] = f"/etc/clock:{PYTHONPATH}"
+    machines[2].run(f"cc -shared -fPIC -o /etc/clock.so '{SHIFTED_CLOCK}'")
+    for line in ("LD_PRELOAD=/etc/clock.so", "CLOCK_OFFSET_MS=3600000"):
+        machines[2].run(f"echo {line} >> /etc/ticketing/environment")
     site.start(machines)
     eventually(lambda: "clock_skew" in machines[0].log, "the clock is noticed")
-    machines[2].install()
+    machines[2].run("sed -i /^LD_PRELOAD=/d /etc/ticketing/environment")
 
     def lose_all_data() -> None:
         for machine in machines:
@@ -139,3 +145,5 @@ def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> No
     eventually(lambda: any("grace_too_short" in each.log for each in machines), "a node warns")
     site.restore_beside(machines[2])
     reader.saw("".join(each.log for each in machines))
+    # test_runbooks_daemon.py has a cluster with both servers.
+    reader.understands("version_3_peer", "ticketingd")
