@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 from ticketing_conformance.adapters.languages import AdapterPool, load_languages
-from ticketing_conformance.cluster.history import Holding
+from ticketing_conformance.cluster.history import Holding, to_line
 from ticketing_conformance.mixed import seats
 from ticketing_conformance.peers.server_pool import ServerPool
 from ticketing_conformance.runner import run_case
 from ticketing_conformance.script.cases import parse_cases
 from ticketing_conformance.script.context import Arguments, Context, StepFailed
-from ticketing_conformance.verbs.load import History, LoadVerbs
+from ticketing_conformance.verbs.load import History, LoadVerbs, ProcessLoad
 
 PYTHON = load_languages()["python"]
 CASE = """
@@ -23,7 +23,7 @@ case load
   server start
   load start as=l clients=2 workers=3 keys=2 hold_ms=5
   load members as=m keys=2
-  sleep 500..700
+  load goes_on l tickets={least}
   load stop l m -> ok failed=0 tickets>={least} released>={least}
   server empty
 """
@@ -45,9 +45,17 @@ def test_a_load_of_processes_and_members():
     assert failure_of(CASE) == ""
 
 
+def test_a_load_that_gets_no_tickets_does_not_go_on(tmp_path):
+    load = object.__new__(ProcessLoad)
+    load._history = tmp_path / "history"
+    load._history.write_text(to_line(Holding("a", ("k",), 1, 0, 10)) + "\n")
+    with pytest.raises(StepFailed, match="got 0 of 1 tickets"):
+        load.wait_for(1, 0)
+
+
 def test_nodes_are_not_compared_under_load():
     """Such a step would pass or fail depending on how busy the machine is."""
-    script = CASE.replace("  sleep 500..700\n", "  cluster same k\n")
+    script = CASE.replace("load goes_on l tickets={least}", "cluster same k")
     assert "under load; add `load stop l m` first" in failure_of(script)
 
 

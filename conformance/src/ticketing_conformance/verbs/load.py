@@ -6,6 +6,7 @@ import random
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Protocol
@@ -28,7 +29,7 @@ from ticketing_conformance.cluster.history import (
 from ticketing_conformance.cluster.nodes import now_ns
 from ticketing_conformance.script.context import SECRET, Arguments, Context, StepFailed
 from ticketing_conformance.time_scale import TIME_SCALE
-from ticketing_conformance.verbs.cluster import ClusterVerbs
+from ticketing_conformance.verbs.cluster import POLL_SECONDS, ClusterVerbs
 
 READY_SECONDS = 60.0 * TIME_SCALE
 END_SECONDS = 30.0 * TIME_SCALE
@@ -70,6 +71,18 @@ class ProcessLoad:
     def _log(self) -> str:
         self._errors.seek(0)
         return self._errors.read().decode("utf-8", "replace")[-1000:]
+
+    def wait_for(self, tickets: int, seconds: float) -> None:
+        """Wait until the clients have held this many more tickets, or raise StepFailed."""
+        deadline = time.monotonic() + seconds
+        start = self._history.read_bytes().rfind(b"\n") + 1
+        while True:
+            found = len(parse(self._history.read_bytes()[start:].decode()).holdings)
+            if found >= tickets:
+                return
+            if time.monotonic() > deadline:
+                raise StepFailed(f"the load got {found} of {tickets} tickets in {seconds:g} s")
+            time.sleep(POLL_SECONDS)
 
     def end(self) -> History:
         """Stop the process by closing its stdin, then read the ticket history that it wrote."""
@@ -244,6 +257,14 @@ class LoadVerbs:
             loads.append(load)
         self._loads[name] = loads
         self._context.running_loads.add(name)
+
+    def _do_goes_on(self, arguments: Arguments) -> None:
+        """Wait until a load has held more tickets: `load goes_on l tickets=40`."""
+        name = arguments.word(1, "the name of a load")
+        load = next(iter(self._loads.get(name, [])), None)
+        if not isinstance(load, ProcessLoad):
+            raise StepFailed(f"no running load called {name} was begun with `load start`")
+        load.wait_for(arguments.integer("tickets", 1), self._context.seconds_left())
 
     def _do_stop(self, arguments: Arguments) -> dict[str, Any]:
         """Stop background clients and check their combined history: `load stop l m`.
