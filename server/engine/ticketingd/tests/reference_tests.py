@@ -23,6 +23,8 @@ class InsteadOfThread(ServerProcess):
             super().start()
         except ServerBroken:
             code = self.wait()
+            if " has started" in self.log:
+                return  # Its peers have stopped it at once, and it has removed its ready file.
             self.close()
             if code == 4:
                 raise UnusableDirectory(self._last_log) from None
