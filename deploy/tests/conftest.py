@@ -2,29 +2,26 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from containers import DEPLOY, START_TIMEOUT_S
+from containers import START_TIMEOUT_S
 from form import PAGE, Form
+
+from tools import daemon_build
 
 
 @pytest.fixture(scope="session")
 def daemon() -> Path:
     """The program ticketingd. The variable TICKETINGD names a build to use."""
-    if built := os.environ.get("TICKETINGD"):
-        return Path(built).absolute()
-    if shutil.which("cargo") is None:
-        pytest.skip("cargo is missing: https://rustup.rs")
-    build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
-    subprocess.run(build, cwd=DEPLOY.parent / "server/engine", check=True)
-    return DEPLOY.parent / "server/engine/target/checked/ticketingd"
+    try:
+        return Path(daemon_build.daemon())
+    except SystemExit as missing:
+        pytest.skip(str(missing))
 
 
 @pytest.fixture(scope="module", params=["ticketing-server", "ticketingd"])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,19 +12,16 @@ import pytest
 from machines import DAEMON, PROGRAMS, REFERENCE, Site
 from runbooks import NOT_WITH_DAEMON, Reader
 
-from tools.environments import ROOT
+from tools import daemon_build
 
 
 @pytest.fixture(scope="session")
 def daemon() -> Path:
     """The program ticketingd. The variable TICKETINGD names a build to use."""
-    if built := os.environ.get("TICKETINGD"):
-        return Path(built)
-    if shutil.which("cargo") is None:
-        pytest.skip("cargo is missing: https://rustup.rs")
-    build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
-    subprocess.run(build, cwd=ROOT / "server/engine", check=True)
-    return ROOT / "server/engine/target/checked/ticketingd"
+    try:
+        return Path(daemon_build.daemon())
+    except SystemExit as missing:
+        pytest.skip(str(missing))
 
 
 @pytest.fixture(params=[REFERENCE, DAEMON])

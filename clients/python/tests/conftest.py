@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -11,7 +12,9 @@ from pathlib import Path
 import pytest
 from ticketing import _log
 from ticketing_server.driver.environment import clean_environment
-from ticketing_server.testing import ServerThread
+from ticketing_server.testing import ServerProcess, ServerThread
+
+from tools.daemon_build import daemon
 
 # Add the adapter to the import path. The tests need its codec, which can encode and decode every
 # frame type.
@@ -46,6 +49,15 @@ def server() -> Iterator[ServerThread]:
     with ServerThread() as running:
         yield running
         assert_empty(running)
+
+
+@pytest.fixture(params=["ticketing-server", "ticketingd"])
+def _each_program(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run a test of server processes once with each server."""
+    if request.param == "ticketingd":
+        if shutil.which("cargo") is None:
+            pytest.skip("cargo is missing: https://rustup.rs")
+        monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [daemon()]))
 
 
 def assert_empty(server: ServerThread) -> None:

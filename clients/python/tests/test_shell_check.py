@@ -269,6 +269,7 @@ def test_a_signal_ends_it_and_leaves_nothing(server: ServerThread, silent: str) 
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("_each_program")
 def test_a_cluster(server: ServerThread, check: Check) -> None:
     with running_cluster() as cluster:
         leader = cluster.leader(unanimous=True)
@@ -298,6 +299,7 @@ def test_a_cluster(server: ServerThread, check: Check) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("_each_program")
 def test_a_leader_whose_advertised_address_is_unreachable(
     tmp_path: Path, check: Check, refusing: str
 ) -> None:

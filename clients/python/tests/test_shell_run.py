@@ -361,6 +361,7 @@ def test_a_server_that_comes_back_in_time_is_not_noticed(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("_each_program")
 def test_kill_9_of_the_leader() -> None:
     with running_cluster() as cluster, running(cluster.url, "k", script=DEAF) as run:
         cluster.kill(cluster.leader())

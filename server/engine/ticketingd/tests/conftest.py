@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from ticketing_server.testing import ServerProcess
+
+from tools import daemon_build
 
 ENGINE = Path(__file__).resolve().parents[2]
 # The reference's tests and their helpers run against ticketingd too.
@@ -22,13 +21,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.fixture(scope="session")
 def program() -> str:
-    if given := os.environ.get("TICKETINGD"):
-        return given
-    if shutil.which("cargo") is None:
-        pytest.skip("cargo is missing: https://rustup.rs")
-    build = ["cargo", "build", "--profile=checked", "-pticketingd", "--target-dir=target"]
-    subprocess.run(build, cwd=ENGINE, check=True)
-    return str(ENGINE / "target" / "checked" / "ticketingd")
+    try:
+        return daemon_build.daemon()
+    except SystemExit as missing:
+        pytest.skip(str(missing))
 
 
 @pytest.fixture(params=["ticketing-server", "ticketingd"])
