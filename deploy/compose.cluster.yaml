@@ -3,7 +3,11 @@
 #
 #   (umask 077; echo "TICKETING_SECRET=$(openssl rand -hex 32)" > .env.cluster)
 #   echo "TICKETING_CLUSTER_SECRET=$(openssl rand -hex 32)" >> .env.cluster
-#   docker compose --env-file .env.cluster --file compose.cluster.yaml up --detach --wait
+#   echo TICKETING_PROGRAM=ticketingd >> .env.cluster
+#   docker compose --env-file .env.cluster --file compose.cluster.yaml up --build --detach --wait
+#
+# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/move.md first.
+# Neither image has ever been built: the tests run the servers with these settings, but without Docker.
 #
 # Clients connect to ticketing://127.0.0.1:5225,127.0.0.1:5235,127.0.0.1:5245. Nodes redirect clients to the addresses after each "/"
 # in TICKETING_CLUSTER. If your clients run in other containers, change these addresses to node0:5225, node1:5225 and node2:5225.
@@ -12,7 +16,7 @@ name: ticketing-cluster
 x-node: &node
   build:
     context: ../server
-    dockerfile: ../deploy/Dockerfile
+    dockerfile: ../deploy/Dockerfile${TICKETING_PROGRAM:+.${TICKETING_PROGRAM}}
   # A node refuses requests before it reaches this limit. To change both, set TICKETING_MAX_MEMORY in .env.cluster.
   mem_limit: ${TICKETING_MAX_MEMORY:-1GiB}
   read_only: true
@@ -27,6 +31,7 @@ x-environment: &environment
   TICKETING_CLUSTER_SECRET: ${TICKETING_CLUSTER_SECRET:?use --env-file .env.cluster}
   TICKETING_CLUSTER: node0:5227/127.0.0.1:5225,node1:5227/127.0.0.1:5235,node2:5227/127.0.0.1:5245
   TICKETING_PEER_LISTEN: 0.0.0.0:5227
+  TICKETING_DATA_DIR: /var/lib/ticketing/data
   # How long the cluster grants nothing if all volumes are new. Set your longest lease in .env.cluster, in case they are ever lost.
   TICKETING_RESTART_GRACE: ${TICKETING_RESTART_GRACE:-0}
   TICKETING_MAX_MEMORY: ${TICKETING_MAX_MEMORY:-1GiB}

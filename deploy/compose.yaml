@@ -1,19 +1,24 @@
 # One server for clients on this host. It keeps its tickets in a volume. In this folder, run:
 #
 #   (umask 077; echo "TICKETING_SECRET=$(openssl rand -hex 32)" > .env)
+#   echo TICKETING_PROGRAM=ticketingd >> .env
 #   docker compose up --detach --wait
+#
+# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/move.md first.
+# Neither image has ever been built: the tests run the servers with these settings, but without Docker.
 name: ticketing
 
 services:
   ticketing:
     build:
       context: ../server
-      dockerfile: ../deploy/Dockerfile
-    image: ticketing-server:0.2.0
+      dockerfile: ../deploy/Dockerfile${TICKETING_PROGRAM:+.${TICKETING_PROGRAM}}
+    image: ${TICKETING_PROGRAM:-ticketing-server}:0.2.0
     # No registry has this image, so Compose builds it.
     pull_policy: never
     environment:
       TICKETING_SECRET: ${TICKETING_SECRET:?is missing from .env}
+      TICKETING_DATA_DIR: /var/lib/ticketing/data
       # How long the server grants nothing if its volume is new. Set your longest lease in .env, in case the volume is ever lost.
       TICKETING_RESTART_GRACE: ${TICKETING_RESTART_GRACE:-0}
       TICKETING_MAX_MEMORY: ${TICKETING_MAX_MEMORY:-1GiB}

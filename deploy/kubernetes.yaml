@@ -1,15 +1,18 @@
-# A cluster of three nodes with TLS, for use without Helm. This file is made from the chart in deploy/helm. Under "image" below, put your
-# registry in front of the name. Then run this in the root of your clone:
+# A cluster of three nodes with TLS, for use without Helm. This file is made from the chart in deploy/helm. Under "image" below, write
+# YOUR-REGISTRY/ticketingd:0.2.0. Then install ticketingd as docs/install.md says, and run this in the root of your clone:
 #
-#   docker build --file deploy/Dockerfile --tag YOUR-REGISTRY/ticketing-server:0.2.0 server
-#   docker push YOUR-REGISTRY/ticketing-server:0.2.0
-#   ticketing-server certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc'
+#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:0.2.0 server
+#   docker push YOUR-REGISTRY/ticketingd:0.2.0
+#   ticketingd certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc'
 #   kubectl create namespace ticketing
 #   kubectl --namespace ticketing create secret generic ticketing-tls --from-file=ca.crt=certs/ca.pem \
 #       --from-file=tls.crt=certs/server.pem --from-file=tls.key=certs/server.key
 #   kubectl --namespace ticketing create secret generic ticketing-secrets \
-#       --from-literal=clients="$(ticketing-server secret)" --from-literal=nodes="$(ticketing-server secret)"
+#       --from-literal=clients="$(ticketingd secret)" --from-literal=nodes="$(ticketingd secret)"
 #   kubectl apply --filename deploy/kubernetes.yaml
+#
+# For ticketing-server, build deploy/Dockerfile instead. Neither image has ever been built: the tests run the servers with these settings,
+# but without Kubernetes.
 #
 # cert-manager can also create the secret ticketing-tls. Clients need certs/ca.pem, the secret "clients", and the URL
 # ticketings://ticketing.ticketing.svc:5225.
@@ -150,6 +153,8 @@ spec:
               value: "ticketing-0.ticketing-nodes.ticketing.svc:5227/ticketing-0.ticketing-nodes.ticketing.svc:5225,ticketing-1.ticketing-nodes.ticketing.svc:5227/ticketing-1.ticketing-nodes.ticketing.svc:5225,ticketing-2.ticketing-nodes.ticketing.svc:5227/ticketing-2.ticketing-nodes.ticketing.svc:5225"
             - name: TICKETING_CLUSTER_SECRET_FILE
               value: "/etc/ticketing/secrets/nodes"
+            - name: TICKETING_DATA_DIR
+              value: "/var/lib/ticketing/data"
             - name: TICKETING_HTTP_LISTEN
               value: "0.0.0.0:5228,[::]:5228"
             - name: TICKETING_LISTEN

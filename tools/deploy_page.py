@@ -23,13 +23,7 @@ from tools.environments import ROOT
 TARGET = ROOT / "docs/deploy/server_gen.js"
 DEPLOY = ROOT / "deploy"
 DAEMON_SETTINGS = ROOT / "server/engine/ticketingd/src/settings/table.rs"
-DAEMON_DOCKERFILE = DEPLOY / "Dockerfile.ticketingd"
 _FROM_THE_FORM = ("build", "image", "pull_policy", "environment", "mem_limit", "ports", "volumes")
-_NOT_FOR_THE_DAEMON = (
-    "data-dir", "failover-grace", "admin-", "cluster", "slot", "peer-", "advertise", "http-host",
-    "http-token-file",
-)  # fmt: skip
-"""How the names of the settings begin that the form never gives to ticketingd."""
 
 
 def field_of(setting: Setting) -> dict[str, object] | None:
@@ -66,10 +60,10 @@ def image_of(dockerfile: Path) -> dict[str, str]:
     ).groupdict()
 
 
-def daemon_settings() -> list[str]:
-    """Return ticketingd's settings for the form: those of memory mode, without administration."""
+def not_in_daemon() -> list[str]:
+    """Return the settings that only `ticketing-server` has."""
     names = re.findall(r'setting\(\s*"([\w-]+)"', DAEMON_SETTINGS.read_text("utf-8"))
-    return [name for name in names if not name.startswith(_NOT_FOR_THE_DAEMON)]
+    return [setting.name for setting in SETTINGS if setting.name not in names]
 
 
 def script() -> str:
@@ -94,14 +88,15 @@ def script() -> str:
             "leastOnDisk": memory.LEAST_ON_DISK,
         },
         "clusterKeepalive": f"{constants.KEEPALIVE_S_CLUSTER}s",
+        "usualLease": f"{constants.CLIENT_LEASE_MS_DEFAULT // 1_000}s",
         "settings": [field for setting in SETTINGS if (field := field_of(setting))],
-        "daemon": {
-            "settings": daemon_settings(),
-            "image": image_of(DAEMON_DOCKERFILE),
+        "notInDaemon": not_in_daemon(),
+        "images": {
+            "ticketingd": image_of(DEPLOY / "Dockerfile.ticketingd"),
+            "ticketing-server": image_of(DEPLOY / "Dockerfile"),
         },
-        "image": image_of(DEPLOY / "Dockerfile"),
         "imageUser": found(r"^USER (\d+)", DEPLOY / "Dockerfile")[1],
-        "imageData": found(r"TICKETING_DATA_DIR=(\S+)", DEPLOY / "Dockerfile")[1],
+        "imageData": service["environment"]["TICKETING_DATA_DIR"],
         "service": {key: service[key] for key in service if key not in _FROM_THE_FORM},
         "programDirectory": found(r"^ExecStart=(.+)/ticketing-server$", unit)[1],
         "stateDirectory": "/var/lib/" + found(r"^StateDirectory=(.+)", unit)[1],

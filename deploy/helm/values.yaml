@@ -1,17 +1,19 @@
 # The settings of the chart, with their defaults. A release's packaged chart names that release's image. To install from a clone, build
 # the image and push it to your registry. In the root of the clone, run:
 #
-#   docker build --file deploy/Dockerfile --tag YOUR-REGISTRY/ticketing-server:0.2.0 server
-#   docker push YOUR-REGISTRY/ticketing-server:0.2.0
-#   helm install ticketing deploy/helm --namespace ticketing --create-namespace --set image.repository=YOUR-REGISTRY/ticketing-server \
-#       --set resources.limits.memory=1Gi
+#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:0.2.0 server
+#   docker push YOUR-REGISTRY/ticketingd:0.2.0
+#   helm install ticketing deploy/helm --namespace ticketing --create-namespace --set image.repository=YOUR-REGISTRY/ticketingd \
+#       --set resources.limits.memory=1Gi --set restartGrace=30s
 #
-# The command prints what clients need to connect. docs/kubernetes.md explains upgrades and access from outside.
+# The command prints what clients need to connect. docs/kubernetes.md explains upgrades, recovery and access from outside.
+# Neither image has ever been built: the tests render the chart and run the servers with its settings, but without Kubernetes.
 
 # How many nodes the cluster has: 3 or 5. You can't change this later.
 nodes: 3
 
 image:
+  # The image chooses the server: ticketingd, which is recommended, or ticketing-server from deploy/Dockerfile. Both use the same volumes.
   # A name without a registry works only if you have loaded the image onto every machine.
   repository: ticketing-server
   # Default: the version of this chart.
@@ -68,7 +70,7 @@ storage:
   class: ""
 
 # Set limits.memory, such as 1Gi. If it is at least 256Mi, the chart passes it on as --max-memory, so that the servers refuse requests before
-# they run out of memory. docs/operating.md says how much fits.
+# they run out of memory. docs/server.md says how much fits.
 resources:
   requests:
     cpu: 500m

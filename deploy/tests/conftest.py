@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 from collections.abc import Iterator
@@ -9,19 +10,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from containers import START_TIMEOUT_S
+from containers import DAEMON, START_TIMEOUT_S, local_program
 from form import PAGE, Form
-
-from tools import daemon_build
 
 
 @pytest.fixture(scope="session")
 def daemon() -> Path:
-    """The program ticketingd. The variable TICKETINGD names a build to use."""
-    try:
-        return Path(daemon_build.daemon())
-    except SystemExit as missing:
-        pytest.skip(str(missing))
+    return local_program(DAEMON)
 
 
 @pytest.fixture(scope="module", params=["ticketing-server", "ticketingd"])
@@ -44,9 +39,14 @@ def context() -> Iterator[Any]:
 
 
 @pytest.fixture
-def form(context: Any, tmp_path: Path) -> Iterator[Form]:
+def form(
+    context: Any, daemon: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Form]:
     """The page. In `tmp_path`, the tests' own environment stands in for the page's first step."""
     (tmp_path / "venv").symlink_to(sys.prefix)
+    (built := tmp_path / "programs/bin").mkdir(parents=True)
+    (built / DAEMON).symlink_to(daemon)
+    monkeypatch.setenv("PATH", str(built), prepend=os.pathsep)
     opened = Form(context)
     yield opened
     assert opened.page.url.partition("#")[0] == PAGE.as_uri()

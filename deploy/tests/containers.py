@@ -2,7 +2,8 @@
 
 Each container or host gets its own loopback address, so it can use the port numbers from the file.
 Container names, published ports and directories are replaced with their local equivalents.
-Everything else is used exactly as written.
+Everything else is used exactly as written. No image is built: its variables and its commands come
+from the Dockerfile, and its program from this machine.
 """
 
 from __future__ import annotations
@@ -15,17 +16,35 @@ import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.client import HTTPConnection
 from pathlib import Path
 
+import pytest
 from ticketing_server.driver.environment import clean_environment
+from ticketing_spec.own_tools import put_on_path
+
+from tools import daemon_build
 
 DEPLOY = Path(__file__).resolve().parents[1]
 START_TIMEOUT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 STOP_TIMEOUT_S = START_TIMEOUT_S / 2
+REFERENCE, DAEMON = "ticketing-server", "ticketingd"
+IMAGES = {REFERENCE: "Dockerfile", DAEMON: "Dockerfile.ticketingd"}
+
+put_on_path()
+
+
+def local_program(path: str) -> Path:
+    """Return this machine's copy of a program. The variable TICKETINGD names a build to use."""
+    if (name := Path(path).name) != DAEMON:
+        return Path(sys.executable).with_name(name)
+    try:
+        return Path(daemon_build.daemon())
+    except SystemExit as missing:
+        pytest.skip(str(missing))
 
 
 @dataclass
@@ -54,16 +73,20 @@ class Container:
         pattern = rf"(?<![\w.])({names})(?![\w.-]|://)"
         return re.sub(pattern, lambda found: replaced[found[0]], text)
 
-    def start(self) -> None:
-        """Start the server without waiting for it to be ready."""
-        program = self.program or Path(sys.executable).with_name(Path(self.command[0]).name)
+    def variables(self) -> dict[str, str]:
+        """Return the environment of the container's processes."""
         given = {name: self.translate(text) for name, text in self.environment.items()}
         # The image's PATH lists directories that don't exist on this machine.
         given.pop("PATH", None)
+        return {**clean_environment(), **given}
+
+    def start(self) -> None:
+        """Start the server without waiting for it to be ready."""
+        program = self.program or local_program(self.command[0])
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [str(program), *map(self.translate, self.command[1:])],
-                env={**clean_environment(), **given},
+                env=self.variables(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -114,6 +137,30 @@ def running(containers: Sequence[Container], ready: str = "/readyz") -> Iterator
             container.stop()
 
 
+def is_granted(url: str, secret: str, key: str) -> bool:
+    """Try to take a key for an hour, and leave it held."""
+    words = ["acquire", "--no-wait", "--conflict-exit-code", "0", "--lease", "1h", key]
+    variables = clean_environment() | {"TICKETING_URL": url, "TICKETING_SECRET": secret}
+    command = [local_program("ticketing"), *words]
+    return bool(subprocess.check_output(command, env=variables, timeout=START_TIMEOUT_S))
+
+
+def expect_tickets_to_survive_swaps(
+    containers_of: Callable[[str], Sequence[Container]], secret: str
+) -> None:
+    """Change the image on the same volumes, to ticketingd and back, while keys are held."""
+    held: list[str] = []
+    for image in (REFERENCE, DAEMON, REFERENCE):
+        containers = containers_of(image)
+        assert {Path(each.command[0]).name for each in containers} == {image}
+        url = f"ticketing://{containers[0].address}:5225"
+        with running(containers):
+            assert all(map(is_healthy, containers))
+            assert [key for key in held if is_granted(url, secret, key)] == []
+            held.append(f"{image}/{len(held)}")
+            assert is_granted(url, secret, held[-1])
+
+
 def loopback_addresses(count: int) -> list[str]:
     """Return random loopback addresses.
 
@@ -123,9 +170,9 @@ def loopback_addresses(count: int) -> list[str]:
     return [f"127.{second}.{third}.{number + 1}" for number in range(count)]
 
 
-def dockerfile() -> dict[str, list[str]]:
-    """Return the instructions in the last stage of the Dockerfile, with their arguments."""
-    text = (DEPLOY / "Dockerfile").read_text().replace("\\\n", " ")
+def dockerfile(image: str = REFERENCE) -> dict[str, list[str]]:
+    """Return the instructions in the last stage of an image's file, with their arguments."""
+    text = (DEPLOY / IMAGES[image]).read_text().replace("\\\n", " ")
     found: dict[str, list[str]] = {}
     for line in text.rpartition("\nFROM ")[2].splitlines()[1:]:
         if line and not line.startswith("#"):
@@ -134,28 +181,27 @@ def dockerfile() -> dict[str, list[str]]:
     return found
 
 
-def image_environment() -> dict[str, str]:
+def image_environment(image: str = REFERENCE) -> dict[str, str]:
     """Return the environment variables that the image sets."""
-    pairs = [pair for line in dockerfile()["ENV"] for pair in shlex.split(line)]
+    pairs = [pair for line in dockerfile(image)["ENV"] for pair in shlex.split(line)]
     return dict(pair.split("=", 1) for pair in pairs)
 
 
-def image_command() -> list[str]:
+def image_command(image: str = REFERENCE) -> list[str]:
     """Return the image's entry point as an argument list."""
-    (entry_point,) = dockerfile()["ENTRYPOINT"]
+    (entry_point,) = dockerfile(image)["ENTRYPOINT"]
     words: list[str] = json.loads(entry_point)
     return words
 
 
 def is_healthy(container: Container) -> bool:
     """Return whether the image's health check succeeds for this container."""
-    (line,) = dockerfile()["HEALTHCHECK"]
-    words = json.loads(line.partition("CMD ")[2])
-    assert words[0] == "python"
-    words = [word.replace("127.0.0.1", container.address) for word in words[1:]]
+    (line,) = dockerfile(Path(container.command[0]).name)["HEALTHCHECK"]
+    program, *words = json.loads(line.partition("CMD ")[2])
+    words = [word.replace("127.0.0.1", container.address) for word in words]
     done = subprocess.run(
-        [sys.executable, *words],
-        env=dict(os.environ),
+        [local_program(program), *words],
+        env=container.variables(),
         capture_output=True,
         timeout=START_TIMEOUT_S,
         check=False,

@@ -43,7 +43,7 @@ class Form:
             field = f"[name={key.replace('_', '-')}]"
             if isinstance(answer, bool):
                 self.page.set_checked(field, answer)
-            elif key in ("mode", "platform"):
+            elif key in ("mode", "server", "platform"):
                 self.page.check(f"{field}[value='{answer}']")
             else:
                 self.page.eval_on_selector("details", "(details) => { details.open = true; }")

@@ -1,6 +1,7 @@
 """Renders the Helm chart, and sets up the servers it defines so they can run locally.
 
-Run this file to update deploy/kubernetes.yaml after a change to the chart.
+After a change to the chart, `PYTHONPATH=. python deploy/tests/manifests.py` updates
+deploy/kubernetes.yaml.
 """
 
 from __future__ import annotations
@@ -20,15 +21,12 @@ from typing import Any
 import pytest
 import yaml
 from containers import DEPLOY, Container, image_command, image_environment
-from ticketing_spec.own_tools import put_on_path
 
 CHART = DEPLOY / "helm"
 MANIFEST = DEPLOY / "kubernetes.yaml"
 EXISTING = ("--set", "secrets.existing=ticketing-secrets")
 WRITABLE = "/var/lib/ticketing"
 Document = dict[str, Any]
-
-put_on_path()
 
 
 def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -68,14 +66,19 @@ def nodes_of(
     addresses: Sequence[str],
     secrets: Mapping[str, Path],
     folder: Path,
+    image: str | None = None,
 ) -> list[Container]:
-    """Return a StatefulSet's servers. `secrets` maps secret names to directories."""
+    """Return a StatefulSet's servers. `secrets` maps secret names to directories.
+
+    `image` says which image the pods get, if their own name for it doesn't.
+    """
     (stateful,) = of_kind("StatefulSet", documents)
     name, namespace = stateful["metadata"]["name"], stateful["metadata"]["namespace"]
     spec = stateful["spec"]
     assert spec["replicas"] == len(addresses)
     pod = spec["template"]["spec"]
     (container,) = pod["containers"]
+    image = image or Path(container["image"]).name.partition(":")[0]
     replaced = {
         f"{name}-{slot}.{spec['serviceName']}.{namespace}.svc": address
         for slot, address in enumerate(addresses)
@@ -87,7 +90,7 @@ def nodes_of(
     assert not mounts
     nodes = []
     for slot, address in enumerate(addresses):
-        (folder / str(slot)).mkdir()
+        (folder / str(slot)).mkdir(exist_ok=True)
         fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(slot)}
         given = {
             each["name"]: each["value"] if "value" in each
@@ -98,8 +101,8 @@ def nodes_of(
             Container(
                 name=str(slot),
                 address=address,
-                command=container.get("command", image_command()),
-                environment=image_environment() | given,
+                command=container.get("command", image_command(image)),
+                environment=image_environment(image) | given,
                 replaced={**replaced, WRITABLE: str(folder / str(slot))},
                 log=folder / f"{slot}.log",
             )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import configparser
+import json
 import os
 import re
 import shlex
@@ -17,16 +18,21 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
+    DAEMON,
     DEPLOY,
+    IMAGES,
+    REFERENCE,
     Container,
     dockerfile,
+    expect_tickets_to_survive_swaps,
     image_command,
     image_environment,
     is_healthy,
+    local_program,
     loopback_addresses,
     running,
 )
-from ticketing_server import certificates
+from ticketing_server import __version__, certificates
 from ticketing_server.testing import ServerProcess
 
 SECRETS = {
@@ -45,12 +51,12 @@ def expect_lock(url: str, **options: Any) -> None:
         assert ticket.token > 0
 
 
-def composed(name: str, tmp_path: Path, **chosen: str) -> list[Container]:
+def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -> list[Container]:
     """Return a Compose file's containers, with names and ports mapped to local addresses."""
     text = (DEPLOY / name).read_text()
     text = re.sub(r"\$\{(\w+):\?[^}]*\}", lambda found: SECRETS[found[1]], text)
     text = re.sub(
-        r"\$\{(\w+):-([^}]*)\}", lambda found: f"'{chosen.get(found[1], found[2])}'", text
+        r"\$\{(\w+):-([^}]*)\}\n", lambda found: f"'{chosen.get(found[1], found[2])}'\n", text
     )
     services = yaml.safe_load(text)["services"]
     addresses = dict(zip(services, loopback_addresses(len(services)), strict=True))
@@ -64,13 +70,13 @@ def composed(name: str, tmp_path: Path, **chosen: str) -> list[Container]:
         (volume,) = given["volumes"]
         assert volume.partition(":")[2] == WRITABLE
         assert given["read_only"] is True
-        (tmp_path / service).mkdir()
+        (tmp_path / service).mkdir(exist_ok=True)
         found.append(
             Container(
                 service,
                 addresses[service],
-                image_command(),
-                image_environment() | given["environment"],
+                image_command(image),
+                image_environment(image) | given["environment"],
                 {**published, **addresses, f"{WRITABLE}/data": str(tmp_path / service / "data")},
                 tmp_path / f"{service}.log",
             )
@@ -86,6 +92,33 @@ def test_the_image_writes_only_where_its_user_may() -> None:
     assert image["VOLUME"] == [WRITABLE]
     assert f"install -d -o {owner} -g {owner} {WRITABLE}" in image["RUN"]
     assert Path(image_environment()["TICKETING_DATA_DIR"]).parent == Path(WRITABLE)
+
+
+def test_the_image_of_ticketingd_has_the_same_folder_but_defaults_to_memory() -> None:
+    image, reference = dockerfile(DAEMON), dockerfile()
+    for name in ("USER", "VOLUME", "EXPOSE"):
+        assert image[name] == reference[name]
+    assert f"--from=build --chown={image['USER'][0]} /empty {WRITABLE}" in image["COPY"]
+    assert set(image_environment(DAEMON)) == {"TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
+
+
+@pytest.mark.parametrize("chosen", ["", f"TICKETING_PROGRAM={DAEMON}"])
+@pytest.mark.parametrize("name", ["compose.yaml", "compose.cluster.yaml"])
+def test_compose_builds_the_chosen_server_and_keeps_the_data_directory(
+    name: str, chosen: str, tmp_path: Path
+) -> None:
+    if shutil.which("docker-compose") is None:
+        pytest.skip("docker-compose is missing, which `./nox -s toolchains` installs")
+    (file := tmp_path / ".env").write_text("\n".join([*map("=".join, SECRETS.items()), chosen]))
+    words = ["--env-file", file, "--file", DEPLOY / name, "config", "--format=json"]
+    image = DAEMON if chosen else REFERENCE
+    for each in json.loads(subprocess.check_output(["docker-compose", *words]))[
+        "services"
+    ].values():
+        assert each["build"]["dockerfile"] == f"../deploy/{IMAGES[image]}"
+        assert each.get("image") in (None, f"{image}:{__version__}")
+        data = each["environment"]["TICKETING_DATA_DIR"]
+        assert data == image_environment()["TICKETING_DATA_DIR"]
 
 
 def test_hadolint_accepts_the_dockerfile() -> None:
@@ -154,10 +187,8 @@ def test_secrets_and_keys_stay_private_and_out_of_git(tmp_path: Path) -> None:
         files.add(new)
         assert new.stat().st_mode & 0o777 == 0o600
         given = {line.partition("=")[0] for line in new.read_text().splitlines()}
-        assert given == set(re.findall(r"\$\{(\w+):\?", text))
-    (name,) = re.findall(
-        r"ticketing-server certificates (\S+)", (DEPLOY / "kubernetes.yaml").read_text()
-    )
+        assert given == set(re.findall(r"\$\{(\w+):[?+]", text))
+    (name,) = re.findall(r"ticketingd certificates (\S+)", (DEPLOY / "kubernetes.yaml").read_text())
     (tmp_path / name).mkdir()
     (tmp_path / name / "ca.key").touch()
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
@@ -166,16 +197,16 @@ def test_secrets_and_keys_stay_private_and_out_of_git(tmp_path: Path) -> None:
     assert done.stdout.split() == ["??", ".gitignore"]
 
 
-def test_compose_runs_one_server(tmp_path: Path) -> None:
-    (server,) = composed("compose.yaml", tmp_path)
-    assert not is_healthy(server)
-    with running([server]):
-        assert is_healthy(server)
-        expect_lock(server.translate("ticketing://127.0.0.1:5225"))
+def test_compose_runs_one_server_whose_tickets_survive_a_swap_of_the_image(tmp_path: Path) -> None:
+    for image in IMAGES:
+        (server,) = composed("compose.yaml", tmp_path, image)
+        assert not is_healthy(server)
+        assert server.translate("127.0.0.1:5225") == f"{server.address}:5225"
+    expect_tickets_to_survive_swaps(lambda image: composed("compose.yaml", tmp_path, image), SECRET)
 
 
 def test_compose_runs_a_cluster_that_the_host_reaches(tmp_path: Path) -> None:
-    nodes = composed("compose.cluster.yaml", tmp_path)
+    nodes = composed("compose.cluster.yaml", tmp_path, DAEMON)
     (url,) = re.findall(r"ticketing://[\d.:,]+\d", (DEPLOY / "compose.cluster.yaml").read_text())
     assert len(nodes) == len(url.split(",")) == 3
     with running(nodes):
@@ -219,7 +250,12 @@ def variables(name: str) -> dict[str, str]:
 
 @pytest.mark.parametrize(("name", "size"), [("server.env", 1), ("node.env", 3)])
 def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -> None:
+    """Node 0 has the unit as it is, and the others follow its instructions for ticketingd."""
     unit, given = systemd_unit(), variables(name)
+    (sed,) = re.findall(r"#   (sed .*) >", (DEPLOY / "systemd/ticketing.service").read_text())
+    changed = subprocess.check_output(shlex.split(sed), cwd=DEPLOY / "systemd", text=True)
+    programs = [unit["ExecStart"], *re.findall(r"(?m)^ExecStart=(.*)", changed)]
+    assert [Path(program).name for program in programs] == [REFERENCE, DAEMON]
     assert WRITABLE == f"/var/lib/{unit['StateDirectory']}" == given["TICKETING_DATA_DIR"]
     addresses = loopback_addresses(size)
     configuration = tmp_path / "etc"
@@ -234,7 +270,7 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
         Container(
             str(slot),
             address,
-            shlex.split(unit["ExecStart"]),
+            [programs[slot > 0]],
             given | ({"TICKETING_SLOT": str(slot)} if size > 1 else {}),
             {
                 **hosts, "127.0.0.1": address, "/etc/ticketing": str(configuration),
@@ -253,17 +289,10 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
 
 
 def expect_administration(node: Container, folder: Path) -> None:
-    """Run the recipe's commands for status and backups, and open the console's data."""
-    page = (DEPLOY.parent / "docs" / "deploying.md").read_text()
-    for name in re.findall(r"/etc/ticketing/([\w.-]+)", "\n".join(node.environment.values())):
-        assert re.search(rf"^install -m 640 .*[ /]{name} ", page, re.MULTILINE), name
-    commands = page.partition("### Administration")[2].split("```sh\n")[1].split("```")[0]
-    commands = node.translate(commands).replace("/var/backups", str(folder))
-    environment = {
-        "PATH": f"{Path(sys.executable).parent}:{os.defpath}",
-        "TICKETING_ADMIN_ADDRESS": f"{node.address}:5229",
-    }
-    subprocess.run(["sh", "-e", "-c", commands], env=environment, check=True)
+    """Take a backup, and open the console's data."""
+    secret = node.translate(node.environment["TICKETING_ADMIN_SECRET_FILE"])
+    words = ["snapshot", "--address", f"{node.address}:5229", "--secret-file", secret, "a.snap"]
+    subprocess.run([local_program("ticketing-admin"), *words], cwd=folder, check=True)
     assert len(list(folder.glob("*.snap"))) == 1
     for token, status in (("wrong", 401), ("the-console-token-of-a-test", 200)):
         assert node.status("/console/overview", {"Authorization": f"Bearer {token}"}) == status

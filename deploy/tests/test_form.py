@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -14,10 +13,15 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
+    DAEMON,
     DEPLOY,
+    IMAGES,
+    REFERENCE,
     Container,
+    expect_tickets_to_survive_swaps,
     image_command,
     image_environment,
+    local_program,
     loopback_addresses,
     running,
 )
@@ -32,27 +36,21 @@ pytestmark = pytest.mark.slow
 axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe is not installed")
 
 SIZES = {"memory": 1, "durable": 1, "3": 3, "5": 5}
+PROGRAMS = {"memory": DAEMON, "durable": REFERENCE, "3": DAEMON, "5": REFERENCE}
+"""The server for each mode. The tests that choose neither get a durable ticketingd."""
 AWKWARD = """it's "a" $(touch made) `touch made` $HOME %n \\ <img src=x> é*"""
 HOSTS = [f"{letter}.example" for letter in "abcde"]
 
 
 @pytest.fixture
-def program(
-    mode: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> str:
-    """The mode's server, which is on the PATH."""
-    if mode != "memory":
-        return "ticketing-server"
-    folder = request.getfixturevalue("daemon").parent
-    monkeypatch.setenv("PATH", str(folder), prepend=os.pathsep)
-    (tmp_path / "programs").mkdir()
-    (tmp_path / "programs/bin").symlink_to(folder)
-    return "ticketingd"
+def program(form: Form, mode: str) -> str:
+    """The mode's server, which is chosen in the form."""
+    form.fill(server=PROGRAMS[mode])
+    return PROGRAMS[mode]
 
 
 def hosts_of(mode: str, hosts: list[str]) -> dict[str, str]:
-    answers = {f"host_{slot}": hosts[slot] for slot in range(SIZES[mode])}
-    return answers | ({"restart_grace": "0"} if mode == "memory" else {})
+    return {f"host_{slot}": hosts[slot] for slot in range(SIZES[mode])} | {"restart_grace": "0"}
 
 
 def lint(program: str, *words: str | Path) -> str:
@@ -88,9 +86,13 @@ def test_the_command_and_the_environment_file_start_servers(
             servers.append(Pasted(str(slot), host, [script], {}, {}, tmp_path / f"{slot}.log"))
         with running(servers):
             lock_with(blocks["client"], tmp_path)
+            if not is_file:
+                assert list(blocks)[-1] == "check"
+                shell(blocks["client"] + blocks["check"], tmp_path)
+                assert servers[0].status("/") == (404 if mode == "memory" else 200), "the console"
     assert blocks["url"] == "ticketings://" + ",".join(f"{host}:5225" for host in hosts)
     assert f"{program} \\\n" in blocks["command-0"]
-    assert len(secret) == (64 if mode == "memory" else 43)
+    assert len(secret) == (64 if program == DAEMON else 43)
     assert not (tmp_path / "made").exists()
     assert (tmp_path / f"d {AWKWARD}" / "identity").exists() == (mode != "memory")
 
@@ -107,8 +109,9 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
     assert lint("systemd-analyze", "verify", unit) == ""
     assert "\nMemoryMax=1024M\n" in blocks["unit"]
     shell(blocks["secrets"].replace("/opt/ticketing/", "venv/"), tmp_path)
-    if mode == "memory":
-        assert blocks["start"].startswith("install programs/bin/ticketingd /usr/local/bin\n")
+    as_root = blocks.get("install-root", blocks["start" if mode == "memory" else "install"])
+    assert ("install programs/bin/ticketingd /usr/local/bin" in as_root) == (program == DAEMON)
+    assert ("/opt/ticketing/bin/ticketing-admin" in as_root) == (mode != "memory")
     (tmp_path / "start.sh").write_text(blocks["start"])
     lint("sh", "-n", tmp_path / "start.sh")
     text = blocks[f"environment-{SIZES[mode] - 1}"]
@@ -132,7 +135,9 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
 
 @pytest.mark.parametrize("is_local", [True, False])
 @pytest.mark.parametrize("mode", SIZES)
-def test_compose_accepts_the_file(form: Form, mode: str, is_local: bool, tmp_path: Path) -> None:
+def test_compose_accepts_the_file(
+    form: Form, mode: str, program: str, is_local: bool, tmp_path: Path
+) -> None:
     hosts = hosts_of(mode, ["localhost"] * 5 if is_local else HOSTS)
     blocks = form.fill(mode=mode, platform="compose", folder=f"/srv/{AWKWARD}", **hosts)
     files = [text for name, text in blocks.items() if name.startswith("compose-")]
@@ -147,31 +152,37 @@ def test_compose_accepts_the_file(form: Form, mode: str, is_local: bool, tmp_pat
             "127.0.0.1" if is_local else None
         }
         assert service["read_only"]
+        assert service["image"].startswith(f"{program}:")
+        assert ("TICKETING_DATA_DIR" in service["environment"]) == (mode != "memory")
         assert service["pull_policy"] == "never"
         assert int(service["mem_limit"]) == 1 << 30
         assert service["environment"]["TICKETING_MAX_MEMORY"] == "1GiB"
 
 
-def test_the_compose_files_of_three_machines_form_a_cluster(form: Form, tmp_path: Path) -> None:
+def test_the_compose_files_of_three_machines_form_a_cluster_of_either_image(
+    form: Form, tmp_path: Path
+) -> None:
     addresses = loopback_addresses(3)
     hosts = hosts_of("3", HOSTS)
     blocks = form.fill(mode="3", platform="compose", tls=False, admin=False, **hosts)
     shell(blocks["secrets"], tmp_path)
-    nodes = []
-    for slot, address in enumerate(addresses):
-        (service,) = yaml.safe_load(blocks[f"compose-{slot}"])["services"].values()
+
+    def node(slot: int, image: str) -> Container:
+        (service,) = yaml.safe_load(form.fill(server=image)[f"compose-{slot}"])["services"].values()
         assert service["ports"] == ["5225:5225", "5227:5227", "5228:5228"]
-        (volume := tmp_path / str(slot)).mkdir()
+        (volume := tmp_path / str(slot)).mkdir(exist_ok=True)
         replaced = dict(zip(HOSTS, addresses, strict=False))
         replaced |= {"/etc/ticketing": str(tmp_path / "secrets"), "/var/lib/ticketing": str(volume)}
-        environment = image_environment() | service["environment"]
-        log = tmp_path / f"{slot}.log"
-        nodes.append(Container(str(slot), address, image_command(), environment, replaced, log))
-    with running(nodes):
-        lock_with(nodes[0].translate(blocks["client"]), tmp_path)
+        environment = image_environment(image) | service["environment"]
+        command, log = image_command(image), tmp_path / f"{slot}.log"
+        return Container(str(slot), addresses[slot], command, environment, replaced, log)
+
+    secret = (tmp_path / "secrets/secret").read_text().strip()
+    expect_tickets_to_survive_swaps(lambda image: [node(slot, image) for slot in range(3)], secret)
 
 
 def test_only_an_image_that_the_user_names_is_pushed_or_pulled(form: Form) -> None:
+    form.fill(server=REFERENCE)
     for image in ("", "registry.example/locks"):
         compose = form.fill(mode="3", platform="compose", image=image, grow=True)
         chart = form.fill(grow=False, platform="helm")
@@ -182,7 +193,9 @@ def test_only_an_image_that_the_user_names_is_pushed_or_pulled(form: Form) -> No
 
 
 @pytest.mark.parametrize(("mode", "is_external"), [("3", False), ("5", True)])
-def test_helm_accepts_the_values(form: Form, mode: str, is_external: bool, tmp_path: Path) -> None:
+def test_helm_accepts_the_values(
+    form: Form, mode: str, program: str, is_external: bool, tmp_path: Path
+) -> None:
     form.fill(mode=mode, platform="helm", namespace="123", client_ca=True, external=is_external)
     hosts = hosts_of(mode, [*HOSTS[:4], "2001:DB8::1"]) if is_external else {}
     form.fill(image="registry.example:5000/locks", max_waiters="1_000", **hosts)
@@ -204,18 +217,13 @@ def test_helm_accepts_the_values(form: Form, mode: str, is_external: bool, tmp_p
     """
     shell(blocks["secrets"] + stand_ins + blocks["start"], tmp_path)
     secrets = {name: tmp_path / name for name in ("ticketing-secrets", "ticketing-tls")}
-    node = nodes_of(documents, loopback_addresses(SIZES[mode]), secrets, tmp_path)[-1]
+    node = nodes_of(documents, loopback_addresses(SIZES[mode]), secrets, tmp_path, program)[-1]
     assert node.environment["TICKETING_MAX_WAITERS"] == "1_000"
     assert node.environment["TICKETING_RESTART_GRACE"] == "45s"
     assert node.environment["TICKETING_MAX_MEMORY"] == "1536Mi"
     assert ("TICKETING_ACCESS_FILE" in node.environment) == is_external
-    given = [
-        f"{name}={node.translate(text)}"
-        for name, text in node.environment.items()
-        if name != "PATH"
-    ]
-    program = Path(sys.executable).with_name("ticketing-server")
-    assert subprocess.run(["env", *given, program, "--check"], check=False).returncode == 0
+    assert f"/deploy/{IMAGES[program]} " in blocks["image"]
+    subprocess.run([local_program(program), "--check"], env=node.variables(), check=True)
     last = "[2001:db8::1]:5225" if is_external else "//ticketing.123.svc:5225"
     assert blocks["url"].endswith(last)
 
@@ -259,8 +267,12 @@ def test_with_teams_a_local_process_needs_a_secret_for_status_and_administration
 
 
 def test_ticketingd_gets_only_settings_that_it_has(form: Form, tmp_path: Path) -> None:
-    form.fill(failover_grace="9s", max_waiters="7", mode="memory")
-    assert form.fill(host_0="a.example") == {}
+    form.fill(server=REFERENCE, failover_grace="9s", max_waiters="7")
+    form.page.select_option("[name=loop]", "asyncio")
+    assert "--loop asyncio" in form.fill()["command-0"]
+    command = form.fill(server=DAEMON)["command-0"]
+    assert ("--loop" in command, "--failover-grace 9s" in command) == (False, True)
+    assert form.fill(mode="memory", host_0="a.example", restart_grace="") == {}
     assert form.problem("restart-grace")
     variables = variables_in(form.fill(restart_grace="1m")["environment-0"], tmp_path)
     assert variables["TICKETING_MAX_WAITERS"] == "7"

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlencode
 
 import pytest
 from form import PAGE, Form, shell
+
+from tools import released
 
 pytestmark = pytest.mark.slow
 AWKWARD = """it's "a" $(touch made) `touch made` & = % + <img src=x> é"""
@@ -60,6 +64,40 @@ def test_the_address_keeps_the_form(form: Form) -> None:
     form.page.get_by_text("ticketing://127.0.0.1:5225", exact=True).wait_for()
 
 
+@pytest.mark.parametrize(
+    "answers",
+    [
+        "tls=",
+        "mode=memory",
+        "mode=memory&platform=systemd&host-0=a&restart-grace=1m",
+        "mode=3&platform=systemd&host-0=a&host-1=b&host-2=c&grow=on&teams=shop",
+        "mode=5&platform=helm&image=a.example/locks&restart-grace=45s",
+        "platform=compose&image=a.example/locks&loop=asyncio",
+    ],
+)
+def test_a_link_from_the_released_page_gives_the_same_setup(
+    form: Form, context: Any, answers: str
+) -> None:
+    def setup(blocks: dict[str, str]) -> dict[str, str]:
+        """The installation follows the clone's release, and Compose now repeats a default."""
+        text = re.compile(
+            r'(?<=:)\d+\.\d+\.\d+\b(?!\.)| +TICKETING_DATA_DIR: "/var/lib/\S+/data"\n'
+        )
+        others = ("install", "backup", "shell")
+        return {name: text.sub("", blocks[name]) for name in blocks if name not in others}
+
+    earlier = Form(context)
+    page = released.export("31feb5d3") / "docs/deploy/form.html"
+    expected = setup(earlier.open(f"{page.as_uri()}#{answers}"))
+    earlier.page.close()
+    assert "start" in expected or "start-0" in expected
+    assert setup(form.open(f"{PAGE.as_uri()}#{answers}")) == expected
+    # An edit rewrites the address in today's form.
+    edited = form.fill(max_lease="1h")
+    assert "server=" in form.page.url
+    assert form.open(form.page.url) == edited
+
+
 def test_a_secret_that_is_pasted_by_mistake_stays_out_of_the_address(form: Form) -> None:
     secret = "5ec2e7" * 10 + "abcd"
     for name, text in (
@@ -78,16 +116,19 @@ def test_text_from_the_address_stays_text(form: Form, tmp_path: Path) -> None:
         return form.open(f"{PAGE.as_uri()}#{urlencode(answers)}")
 
     usual = form.fill()
-    assert opened(mode=AWKWARD, platform="constructor", unknown="x") == usual
+    assert opened(mode=AWKWARD, platform="constructor", server="x", unknown="x") == usual
     for name in form.page.evaluate("GROUPS.flatMap((group) => group.fields.map((it) => it.name))"):
         for platform in ("systemd", "compose"):
             form.page.evaluate(
                 "(hash) => new Promise((done) => { onhashchange = done; location.hash = hash; })"
                 ".then(() => {})",
-                urlencode({"unused": platform, "platform": platform} | {name: AWKWARD}),
+                urlencode(
+                    {"unused": platform, "server": "ticketingd", "platform": platform}
+                    | {name: AWKWARD}
+                ),
             )
             assert "touch made" not in "".join(form.fill().values()), name
     assert opened(folder="a\x1b[2K") == {}
     shell(opened(folder=AWKWARD, **{"client-ca": "on"})["secrets"], tmp_path)
-    assert {path.name for path in tmp_path.iterdir()} == {AWKWARD, "certs", "venv"}
+    assert {path.name for path in tmp_path.iterdir()} == {AWKWARD, "certs", "programs", "venv"}
     assert (tmp_path / AWKWARD / "clients-ca.pem").exists()

@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
-from containers import loopback_addresses, running
+from containers import REFERENCE, loopback_addresses, running
 from cryptography import x509
 from form import Form, Pasted, shell
 from ticketing_server.testing import free_ports
@@ -20,8 +20,9 @@ from ticketing_server.testing import free_ports
 from tools.quickstart import fresh_clone, new_user
 
 pytestmark = pytest.mark.slow
-EVERY_SYSTEM_HAS = ("sh", "cat", "cp", "ln", "mkdir", "uname")
+EVERY_SYSTEM_HAS = ("sh", "cat", "cp", "install", "ln", "mkdir", "uname")
 C_COMPILER = ("cc", "ar", "as", "ld")
+PYTHON = Path(os.path.realpath(sys.executable))
 
 
 @dataclass
@@ -50,7 +51,7 @@ def new_home(folder: Path, *names: str, **programs: Path) -> Home:
 
 @pytest.fixture
 def with_python(tmp_path: Path) -> Home:
-    return new_home(tmp_path, python3=Path(os.path.realpath(sys.executable)))
+    return new_home(tmp_path, python3=PYTHON)
 
 
 @pytest.fixture
@@ -68,6 +69,7 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
     The servers get addresses of their own, because the default ones may be in use.
     """
     hosts = loopback_addresses(size)
+    form.fill(restart_grace="2s")
     blocks = form.paste("host-0", ", ".join(hosts))
     if has_admin:
         ports = {f"admin_{slot}": str(port) for slot, port in enumerate(free_ports(size))}
@@ -79,7 +81,6 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
         for slot, host in enumerate(hosts)
     ]
     with running(servers):
-        checked = home.paste(blocks["client"] + blocks["check"])
         token = home.paste(blocks["token"]).strip() if "token" in blocks else ""
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         urls = blocks["console"].split()
@@ -88,43 +89,50 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
             with build_opener(ProxyHandler({})).open(Request(url, headers=headers)) as response:
                 assert response.status == 200
         locked = home.paste(blocks["client"] + blocks["lock"])
+        checked = home.paste(blocks["client"] + blocks["check"])
     assert re.fullmatch(r"I hold orders/42 with token \d+\n", locked)
     return checked
 
 
-def test_the_defaults_need_only_python(form: Form, with_python: Home) -> None:
-    assert "took and released" in follow(form, with_python, 1)
-
-
-def test_three_nodes_with_teams_and_client_certificates(form: Form, with_python: Home) -> None:
-    form.fill(mode="3", teams="billing, shop", client_ca=True)
-    checked = follow(form, with_python, 3)
-    assert "took and released" in checked
-    assert checked.count("follower") == 2
-
-
-def test_ticketingd_needs_only_cargo(form: Form, with_cargo: Home) -> None:
-    form.fill(mode="memory", teams="billing", client_ca=True)
-    assert follow(form, with_cargo, 1, has_admin=False) == "ready\n"
-
-
-def test_the_unit_starts_the_program_that_was_installed(form: Form, with_python: Home) -> None:
-    root = with_python.environment["HOME"]
+def expect_the_unit_to_have_its_programs(form: Form, home: Home) -> None:
+    root = home.environment["HOME"]
 
     def below_home(text: str) -> str:
         return re.sub(r"(?=/opt/|/usr/local/bin)", root, text)
 
-    blocks = form.fill(platform="systemd")
+    blocks = form.fill(mode="durable", platform="systemd")
     Path(root, "usr/local/bin").mkdir(parents=True)
-    with_python.install(below_home(blocks["install"]))
-    with_python.paste(below_home(blocks["secrets"]))
+    home.environment["PATH"] += below_home(":/usr/local/bin")
+    home.install(below_home(blocks["install"]))
+    home.paste(below_home(blocks.get("install-root", "") + blocks["secrets"]))
     (program,) = re.findall(r"(?m)^ExecStart=(.*)", blocks["unit"])
     flags = "--listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --admin-secret-file secrets/secret"
-    with_python.paste(below_home(f"{program} --check --data-dir data {flags}"))
+    home.paste(below_home(f"{program} --check --data-dir unused --http-listen off {flags}"))
+    home.paste("ticketing-admin recover --help; ticketing check --help")
+
+
+def test_ticketing_server_needs_only_python(form: Form, with_python: Home) -> None:
+    form.fill(server=REFERENCE)
+    assert "took and released" in follow(form, with_python, 1)
+    expect_the_unit_to_have_its_programs(form, with_python)
+
+
+def test_ticketingd_needs_only_cargo_in_memory_and_python_too_in_a_cluster(
+    form: Form, with_cargo: Home
+) -> None:
+    """All setups share a home, so that ticketingd is compiled once."""
+    form.fill(mode="memory", teams="billing, shop", client_ca=True)
+    assert follow(form, with_cargo, 1, has_admin=False) == "ready\n"
+    Path(with_cargo.environment["PATH"], "python3").symlink_to(PYTHON)
+    form.fill(mode="3")
+    checked = follow(form, with_cargo, 3)
+    assert "took and released" in checked
+    assert checked.count("follower") == 2
+    expect_the_unit_to_have_its_programs(form, with_cargo)
 
 
 def test_the_first_step_keeps_an_earlier_folder(form: Form, tmp_path: Path) -> None:
-    move = form.fill()["install"].partition("python3")[0]
+    move = form.fill()["install"].partition("cargo")[0]
 
     def ends_in(folder: Path) -> str:
         return shell(f"{move}pwd || echo failed", folder).splitlines()[-1]

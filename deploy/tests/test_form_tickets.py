@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from pathlib import Path
 
 import pytest
 import yaml
-from containers import START_TIMEOUT_S, image_environment, loopback_addresses, running
+from containers import (
+    DAEMON,
+    REFERENCE,
+    START_TIMEOUT_S,
+    Container,
+    image_command,
+    image_environment,
+    loopback_addresses,
+    running,
+)
 from form import PAGE, Form, Pasted, shell, variables_in
 
 pytestmark = pytest.mark.slow
@@ -34,13 +44,13 @@ def is_granted(blocks: dict[str, str], folder: Path, key: str = "orders/42") -> 
     return bool(shell(blocks["client"] + script, folder))
 
 
-@pytest.mark.parametrize("is_checked", [False, True])
+@pytest.mark.parametrize(("is_checked", "server"), [(False, REFERENCE), (True, DAEMON)])
 def test_a_key_stays_held_when_the_server_grows(
-    form: Form, is_checked: bool, tmp_path: Path
+    form: Form, is_checked: bool, server: str, tmp_path: Path
 ) -> None:
     """The reader runs `grow` as its own page says, or checks the box and gets the command."""
     hosts = local_hosts()
-    blocks = form.fill(admin=False, host_0=hosts["host_0"])
+    blocks = form.fill(server=server, restart_grace="0", admin=False, host_0=hosts["host_0"])
     shell(blocks["secrets"], tmp_path)
     authority = (tmp_path / "secrets/ca.pem").read_text()
     with running(pasted(blocks, hosts, tmp_path)):
@@ -58,7 +68,7 @@ def test_a_cluster_in_node0_node1_and_node2_is_never_started_empty(
     form: Form, tmp_path: Path
 ) -> None:
     hosts = local_hosts()
-    nested = form.fill(mode="3", admin=False, nested=True, **hosts)
+    nested = form.fill(mode="3", admin=False, nested=True, restart_grace="0", **hosts)
     for slot in range(3):
         assert f"--data-dir data/node{slot} " in nested[f"command-{slot}"]
     shell(nested["secrets"], tmp_path)
@@ -126,6 +136,47 @@ def test_with_compose_node_0_has_the_volume_of_the_server(
     assert blocks["grow"].endswith(f"--data-dir {image_environment()['TICKETING_DATA_DIR']}\n")
 
 
+def test_with_compose_the_other_image_backs_up_and_restores_ticketingd(
+    form: Form, tmp_path: Path
+) -> None:
+    blocks = form.fill(platform="compose", tls=False, restart_grace="0")
+    file = yaml.safe_load(blocks["compose-0"])
+    ((name, service),) = file["services"].items()
+    (address,) = loopback_addresses(1)
+    folders = {"/etc/ticketing": "secrets", "/var/lib/ticketing": ".", "/var/backups": "backups"}
+    replaced = {path: str(tmp_path / local) for path, local in folders.items()}
+    environment = image_environment(DAEMON) | service["environment"]
+    replaced["127.0.0.1"] = address
+    server = Container(
+        name, address, image_command(DAEMON), environment, replaced, tmp_path / "log"
+    )
+
+    def paste(block: str, typed: str = "") -> None:
+        """Run what Docker would run in the container."""
+        assert f" --volumes-from {file['name']}-{name}-1 " in blocks[block]
+        ((program, image),) = re.findall(r"--entrypoint (\S+) (\S+)", blocks[block])
+        assert f"/deploy/Dockerfile -t {image} " in blocks["image"]
+        stand_ins = f"""
+            export TICKETING_ADMIN_ADDRESS={address}:5229
+            sudo() {{ mkdir -p "$7"; }}
+            docker() {{ until [ $1 = {image} ]; do shift; done; shift; {program} "$@" < typed; }}
+        """
+        (tmp_path / "typed").write_text(typed)
+        shell(stand_ins + server.translate(blocks[block]), tmp_path)
+
+    shell(blocks["secrets"], tmp_path)
+    blocks["client"] = server.translate(blocks["client"])
+    with running([server]):
+        assert is_granted(blocks, tmp_path)
+        paste("backup")
+    shutil.rmtree(tmp_path / "data")
+    restore = "restore --snapshot backups/ticketing/*.snap --data-dir data --restart-grace 0s"
+    paste("shell", f"ticketing-admin {restore}")
+    with running([server]):
+        assert not is_granted(blocks, tmp_path)
+        assert is_granted(blocks, tmp_path, "another")
+
+
 def test_nodes_on_one_machine_never_get_folders_inside_each_other(form: Form) -> None:
     form.fill(mode="3")
     for path in (".", "./", "..", "a/.", "/"):
@@ -135,11 +186,12 @@ def test_nodes_on_one_machine_never_get_folders_inside_each_other(form: Form) ->
 
 
 @pytest.mark.parametrize("mode", ["durable", "3"])
-def test_the_page_offers_a_pause_for_an_empty_directory(
+def test_the_page_asks_for_a_pause_for_an_empty_directory(
     form: Form, mode: str, tmp_path: Path
 ) -> None:
     hosts = local_hosts() if mode == "3" else {"host_0": loopback_addresses(1)[0]}
-    blocks = form.fill(mode=mode, admin=False, restart_grace="1h", **hosts)
+    assert "--restart-grace 30s\n" in form.fill(mode=mode)["command-0"]
+    blocks = form.fill(admin=False, restart_grace="1h", **hosts)
     shell(blocks["secrets"], tmp_path)
     with running(pasted(blocks, hosts, tmp_path)):
         printed = shell(blocks["client"] + "! ticketing acquire --no-wait k 2>&1", tmp_path)

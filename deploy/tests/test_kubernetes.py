@@ -15,7 +15,14 @@ from typing import Any
 import pytest
 import ticketing.sync
 import yaml
-from containers import loopback_addresses, running
+from containers import (
+    DAEMON,
+    REFERENCE,
+    Container,
+    expect_tickets_to_survive_swaps,
+    loopback_addresses,
+    running,
+)
 from manifests import (
     CHART,
     EXISTING,
@@ -44,7 +51,8 @@ def expect_lock(url: str, secret: str, **options: Any) -> None:
 
 
 def test_the_manifest_is_what_the_chart_renders() -> None:
-    assert MANIFEST.read_text() == current_manifest(), "run: python deploy/tests/manifests.py"
+    assert MANIFEST.read_text() == current_manifest(), "update it as manifests.py says"
+    assert f" image: {REFERENCE}:" in MANIFEST.read_text(), "existing values keep their server"
 
 
 def test_a_mesh_is_told_not_to_wait_for_the_clients_first_bytes() -> None:
@@ -95,7 +103,7 @@ def test_an_access_file_needs_an_existing_secret() -> None:
 def test_the_manifest_runs_a_cluster_with_tls(tmp_path: Path) -> None:
     documents = parse(MANIFEST.read_text())
     addresses = loopback_addresses(3)
-    nodes = nodes_of(documents, addresses, made_secrets(tmp_path, addresses), tmp_path)
+    nodes = nodes_of(documents, addresses, made_secrets(tmp_path, addresses), tmp_path, DAEMON)
     probes = probes_of(documents)
     assert len(probes) == 3
     with running(nodes, ready=probes["readinessProbe"]):
@@ -128,7 +136,7 @@ def made_secrets(tmp_path: Path, addresses: list[str]) -> dict[str, Path]:
             if source == "file":
                 content = (tmp_path / value).read_text()
             else:
-                assert value == '"$(ticketing-server secret)"'
+                assert value == '"$(ticketingd secret)"'
                 content = SECRETS[key]
             (folder / key).write_text(content)
             (folder / key).chmod(0o440)
@@ -136,7 +144,9 @@ def made_secrets(tmp_path: Path, addresses: list[str]) -> dict[str, Path]:
     return found
 
 
-def test_the_chart_runs_a_cluster_without_any_settings(tmp_path: Path) -> None:
+def test_the_chart_needs_no_settings_and_its_tickets_survive_a_swap_of_the_image(
+    tmp_path: Path,
+) -> None:
     documents = parse(render("locks", "prod"))
     (secret,) = of_kind("Secret", documents)
     folder = tmp_path / secret["metadata"]["name"]
@@ -146,8 +156,12 @@ def test_the_chart_runs_a_cluster_without_any_settings(tmp_path: Path) -> None:
     for key, value in values.items():
         (folder / key).write_text(value)
     addresses = loopback_addresses(3)
-    with running(nodes_of(documents, addresses, {folder.name: folder}, tmp_path)):
-        expect_lock(f"ticketing://{addresses[0]}:5225", values["clients"])
+
+    def nodes(image: str) -> list[Container]:
+        chosen = parse(render("locks", "prod", "--set", f"image.repository=a.example/{image}"))
+        return nodes_of(chosen, addresses, {folder.name: folder}, tmp_path)
+
+    expect_tickets_to_survive_swaps(nodes, values["clients"])
 
 
 def test_the_chart_creates_secrets_only_once() -> None:

@@ -45,7 +45,11 @@ function pastedAnswers(text, slot, size) {
  * @returns {Answers}
  */
 function savedAnswers() {
-  return location.hash.includes("=") ? Object.fromEntries(new URLSearchParams(location.hash.slice(1))) : {};
+  if (!location.hash.includes("=")) return {};
+  const saved = Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+  if ("server" in saved) return saved;
+  // Only the page of release 0.2.0 writes an address without a server, and it leaves out its own defaults.
+  return { server: saved.mode === "memory" ? DAEMON : REFERENCE, "restart-grace": "", ...saved };
 }
 
 /** @param {Answers} answers */

@@ -127,15 +127,17 @@ function settingField(setting) {
  */
 function restartGraceField(setting) {
   /** @param {Plan} plan */
-  const isRequired = (plan) => plan.isDaemon && plan.isExposed;
+  const isRequired = (plan) => plan.isMemory && plan.isExposed;
   return {
     ...settingField(setting),
-    label: "Wait after a start without tickets",
+    label: "Longest lease of your clients",
+    initial: SERVER.usualLease,
     hint: (plan) =>
-      (plan.isDaemon
-        ? "A restart forgets all tickets."
-        : "An empty data directory may mean a lost disk. This delays the first start too, but no normal restart.") +
-      " The longest lease of your clients is safe, and 0 grants at once.",
+      `A lease is ${SERVER.usualLease} unless a client sets its own. This becomes --restart-grace: ` +
+      (plan.isMemory
+        ? "a restart forgets all tickets, so the server then grants nothing for this long."
+        : "a server without data may have lost its disk, so it grants nothing for this long. This delays the first start too, but no normal restart.") +
+      " With 0, it grants at once.",
     usual: (plan) => (isRequired(plan) ? "" : setting.default),
     check: (text, plan) => (text || isRequired(plan) ? checkSetting(setting, text) : ""),
   };
@@ -153,9 +155,9 @@ function memoryField(setting) {
     hint: (plan) =>
       "The server refuses requests and connections before it needs more" +
       (plan.platform === "command" ? "." : ", and the system enforces this limit.") +
-      " With TLS, a node with 1GiB admits about 1,500 clients. Leave this empty for no limit.",
+      " At start, it logs how many fit. Leave this empty for no limit.",
     check(text, plan) {
-      const least = plan.isDaemon ? SERVER.size.leastInMemory : SERVER.size.leastOnDisk;
+      const least = plan.isMemory ? SERVER.size.leastInMemory : SERVER.size.leastOnDisk;
       if (plan.memory < least) return `This must be at least ${sizeText(least, "MiB")}.`;
       return text && (checkSetting(setting, text) || (Number.isSafeInteger(plan.memory) ? "" : "No machine has that much."));
     },
@@ -179,6 +181,24 @@ const GROUPS = [
           ["3", "Three nodes", "Survives the loss of one node."],
           ["5", "Five nodes", "Survives the loss of two nodes."],
         ],
+      },
+    ],
+  },
+  {
+    title: "Which server",
+    look: "cards",
+    fields: [
+      {
+        name: "server",
+        label: "",
+        type: "radio",
+        initial: DAEMON,
+        options: [
+          [DAEMON, DAEMON, "Recommended. One small binary."],
+          [REFERENCE, REFERENCE, "In Python. It also has gRPC and protocol version 3."],
+        ],
+        hint: () => "Either opens the other's data. Before you change a running server, read docs/operate/move.md.",
+        applies: (plan) => !plan.isMemory,
       },
     ],
   },
@@ -242,14 +262,13 @@ const GROUPS = [
         type: "checkbox",
         initial: "on",
         hint: () => "Backups and forced releases need it.",
-        applies: (plan) => !plan.isDaemon,
+        applies: (plan) => !plan.isMemory,
       },
       {
         name: "teams",
         label: "Teams with their own keys",
         type: "text",
         hint: () => "Names, separated by commas. The team billing gets a secret that may use only keys that start with billing/.",
-        applies: (plan) => plan.accepts("access-file"),
         check: checkTeams,
       },
       {
@@ -286,7 +305,7 @@ const GROUPS = [
         type: "text",
         hint: dataHint,
         usual: (plan) => plan.data,
-        applies: (plan) => !plan.isDaemon && !plan.isContainer,
+        applies: (plan) => !plan.isMemory && !plan.isContainer,
         check: checkData,
       },
       ...SERVER.settings.filter(({ name }) => name === "restart-grace").map(restartGraceField),

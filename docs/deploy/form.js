@@ -161,7 +161,8 @@ function showForm(place) {
   /** Refused text stays out of the address, because it may be a secret that was pasted by mistake. */
   function save() {
     const changed = all.filter(({ field, text }) => text !== (field.initial ?? ""));
-    saveAnswers(answersOf(changed.filter(({ box, problem }) => !box.hidden && !problem.textContent)));
+    const { server } = answersOf(all);
+    saveAnswers({ server, ...answersOf(changed.filter(({ box, problem }) => !box.hidden && !problem.textContent)) });
   }
 
   function restore() {

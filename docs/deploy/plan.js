@@ -13,6 +13,8 @@ const USUAL_PORTS = SERVER.ports;
 const PORT_NAMES = /** @type {Port[]} */ (Object.keys(USUAL_PORTS));
 const LOOPBACK = "127.0.0.1";
 const NODES_MAX = 5;
+const DAEMON = "ticketingd";
+const REFERENCE = "ticketing-server";
 
 /**
  * @param {string} host
@@ -39,16 +41,21 @@ class Plan {
   constructor(answers) {
     this.answers = answers;
     this.platform = answers.platform;
-    this.isDaemon = answers.mode === "memory";
-    this.program = this.isDaemon ? "ticketingd" : "ticketing-server";
+    this.isContainer = this.platform === "compose" || this.platform === "helm";
+    this.isMemory = answers.mode === "memory";
+    this.isDaemon = this.isMemory || answers.server === DAEMON;
+    /** @type {typeof DAEMON | typeof REFERENCE} */
+    this.program = this.isDaemon ? DAEMON : REFERENCE;
+    /** The program that makes secrets and certificates. A setup with containers needs no Rust if it has Python anyway. */
+    this.localProgram = this.isContainer && !this.isMemory ? REFERENCE : this.program;
     this.size = Number(answers.mode) || 1;
     this.isCluster = this.size > 1;
     this.hasTls = Boolean(answers.tls);
     this.hasClientCa = this.hasTls && Boolean(answers["client-ca"]);
-    this.hasAdmin = !this.isDaemon && Boolean(answers.admin);
-    this.teams = this.accepts("access-file") ? teamsOf(answers.teams ?? "") : [];
+    this.hasAdmin = !this.isMemory && Boolean(answers.admin);
+    this.teams = teamsOf(answers.teams ?? "");
     /** The memory of each server in bytes, or NaN for no limit. */
-    this.memory = this.accepts("max-memory") ? sizeBytes(answers["max-memory"] ?? "") : NaN;
+    this.memory = sizeBytes(answers["max-memory"] ?? "");
     this.hasHosts = this.platform !== "helm" || Boolean(answers.external);
     this.isGrown = this.isCluster && this.platform !== "helm" && Boolean(answers.grow);
     /** Whether the nodes have their folders inside the data directory, as earlier versions of this page arranged them. */
@@ -58,8 +65,7 @@ class Plan {
     /** Whether the image has its default name, which no registry has. Nothing may try to pull it. */
     this.isImageLocal = !answers.image;
     const isCommand = this.platform === "command";
-    /** The folder whose `bin` has the installed programs. */
-    this.prefix = this.isDaemon ? "programs" : this.platform === "systemd" ? "/opt/ticketing" : "venv";
+    this.venv = this.platform === "systemd" ? "/opt/ticketing" : "venv";
     this.folder = answers.folder || (isCommand ? "secrets" : "/etc/ticketing");
     this.data = answers.data || (isCommand ? "data" : SERVER.stateDirectory);
 
@@ -78,7 +84,6 @@ class Plan {
       this.nodes.push({ slot, host, machine, ports });
     }
     this.isLocal = this.hasHosts && this.nodes.every((node) => isLoopback(node.host));
-    this.isContainer = this.platform === "compose" || this.platform === "helm";
     /** In a container, even requests from the same machine arrive from another address. */
     this.isExposed = this.isContainer || !this.isLocal;
   }
@@ -92,7 +97,8 @@ class Plan {
 
   /** @param {string} name The name of a setting that has its own field. */
   accepts(name) {
-    return !this.isDaemon || SERVER.daemon.settings.includes(name);
+    if (name === "failover-grace") return !this.isMemory;
+    return !(this.isDaemon && SERVER.notInDaemon.includes(name));
   }
 
   /** The addresses that clients connect to. */
@@ -112,7 +118,7 @@ class Plan {
     return {
       "secret-file": "secret",
       ...(this.isCluster && { "cluster-secret-file": "cluster-secret" }),
-      ...(needsToken && !this.isDaemon && { "http-token-file": "console-token" }),
+      ...(needsToken && !this.isMemory && { "http-token-file": "console-token" }),
       ...(this.hasAdmin && { "admin-secret-file": "admin-secret" }),
     };
   }
@@ -175,15 +181,17 @@ class Plan {
       const { host, port } = this.peerOf(each);
       return `${address(host, port)}/${this.endpoints[slot]}`;
     });
-    const hasName = !this.isDaemon && !isAddress(node.host) && !isLoopback(node.host);
+    const hasName = !this.isMemory && !isAddress(node.host) && !isLoopback(node.host);
+    // ticketingd serves its console only if it has a token or a host name for it.
+    const needsName = this.isDaemon && !this.isMemory && !this.secrets["http-token-file"];
     return {
       ...(this.isCluster && { slot: String(node.slot), cluster: cluster.join(",") }),
       listen: listen(ports.client),
       ...(this.isCluster && { "peer-listen": listen(ports.peer) }),
       "http-listen": listen(ports.http),
-      ...(hasName && { "http-host": node.host }),
+      ...((hasName || needsName) && { "http-host": hasName ? node.host : "localhost" }),
       ...(this.hasAdmin && { "admin-listen": address(LOOPBACK, ports.admin) }),
-      ...(!this.isDaemon && !this.isContainer && { "data-dir": this.dataOf(node) }),
+      ...(!this.isMemory && { "data-dir": this.isContainer ? SERVER.imageData : this.dataOf(node) }),
       ...Object.fromEntries(Object.entries(this.files).map(([name, file]) => [name, `${folder}/${file}`])),
       ...this.chosen,
     };

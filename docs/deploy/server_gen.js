@@ -25,6 +25,7 @@ const SERVER = {
     "leastOnDisk": 268435456
   },
   "clusterKeepalive": "2s",
+  "usualLease": "30s",
   "settings": [
     {
       "name": "failover-grace",
@@ -182,38 +183,20 @@ const SERVER = {
       ]
     }
   ],
-  "daemon": {
-    "settings": [
-      "listen",
-      "http-listen",
-      "secret-file",
-      "access-file",
-      "tls-cert",
-      "tls-key",
-      "tls-client-ca",
-      "max-memory",
-      "max-connections",
-      "max-handshakes",
-      "max-waiters-per-key",
-      "max-waiters",
-      "max-held-keys",
-      "max-unsent-bytes",
-      "max-lease",
-      "keepalive",
-      "reattach-grace",
-      "restart-grace",
-      "log-format",
-      "log-level",
-      "ready-file"
-    ],
-    "image": {
+  "notInDaemon": [
+    "listen-v3",
+    "loop",
+    "engine"
+  ],
+  "images": {
+    "ticketingd": {
       "dockerfile": "deploy/Dockerfile.ticketingd",
       "context": "server"
+    },
+    "ticketing-server": {
+      "dockerfile": "deploy/Dockerfile",
+      "context": "server"
     }
-  },
-  "image": {
-    "dockerfile": "deploy/Dockerfile",
-    "context": "server"
   },
   "imageUser": "10001",
   "imageData": "/var/lib/ticketing/data",

@@ -5,6 +5,8 @@
 const SETUP = "ticketing-setup";
 /** The link to the clone in that folder. */
 const CLONE = "ticketing";
+/** The folder whose `bin` has the programs that Cargo builds. */
+const BUILT = "programs";
 
 /**
  * Returns the path of a program that the first step installs. With it, a command works in any new terminal.
@@ -12,7 +14,8 @@ const CLONE = "ticketing";
  * @param {string} name
  */
 function installed(plan, name) {
-  return `${plan.prefix}/bin/${name}`;
+  if (plan.platform === "systemd" && plan.isDaemon && !plan.isMemory) return name;
+  return `${name === DAEMON ? BUILT : plan.venv}/bin/${name}`;
 }
 
 /**
@@ -24,43 +27,60 @@ function chained(commands) {
 }
 
 /**
+ * Returns the commands that install ticketing, ticketing-admin and ticketing-server.
+ * @param {Plan} plan
+ */
+function pythonCommands(plan) {
+  // With Compose, ticketing-admin runs in a container.
+  const extras = plan.platform === "compose" ? "" : "[fast,admin]";
+  const packages = [`./${CLONE}/server${extras}`, `./${CLONE}/clients/python`].map(shellWord);
+  const programs = [REFERENCE, "ticketing-admin", "ticketing"].map((name) => `${plan.venv}/bin/${name}`);
+  return [
+    [`python3 -m venv ${plan.venv}`],
+    [`${plan.venv}/bin/pip install ${packages.join(" ")}`],
+    ...(plan.platform === "systemd" ? [[`ln -sf -t ${SERVER.programDirectory} \\`, `  ${programs.join(" ")}`]] : []),
+  ];
+}
+
+/** The command that gives the unit its program. */
+const INSTALL_DAEMON = `install ${BUILT}/bin/${DAEMON} ${SERVER.programDirectory}`;
+
+/**
  * @param {Plan} plan
  * @returns {Step}
  */
 function installStep(plan) {
   // A folder from an earlier run has the secrets and the data, so the commands stay in it.
-  const commands = [
-    [
-      `if ! test -d ${CLONE}/server; then`,
-      `  { test -d server/engine || ! echo 'Run this in the root of the clone.'; } &&`,
-      `  mkdir -p ../${SETUP} && ln -sfn "$(pwd -P)" ../${SETUP}/${CLONE} && cd -P ../${SETUP}`,
-      "fi",
-    ],
+  const move = [
+    `if ! test -d ${CLONE}/server; then`,
+    `  { test -d server/engine || ! echo 'Run this in the root of the clone.'; } &&`,
+    `  mkdir -p ../${SETUP} && ln -sfn "$(pwd -P)" ../${SETUP}/${CLONE} && cd -P ../${SETUP}`,
+    "fi",
   ];
-  if (plan.isDaemon) {
-    commands.push([`cargo install --locked --root ${plan.prefix} --path ${CLONE}/server/engine/ticketingd`]);
-  } else {
-    // In a container, the image has the extras, and this installation only makes secrets and checks the result.
-    const hasAdmin = !plan.isContainer && (plan.hasAdmin || plan.isGrown);
-    const extras = plan.isContainer ? "" : hasAdmin ? "[fast,admin]" : "[fast]";
-    const packages = [`./${CLONE}/server${extras}`, `./${CLONE}/clients/python`].map(shellWord);
-    commands.push([`python3 -m venv ${plan.prefix}`], [`${installed(plan, "pip")} install ${packages.join(" ")}`]);
-    if (plan.platform === "systemd") {
-      const programs = [plan.program, ...(hasAdmin ? ["ticketing-admin"] : [])];
-      commands.push([`ln -sf -t ${SERVER.programDirectory} \\`, `  ${programs.map((name) => installed(plan, name)).join(" ")}`]);
-    }
-  }
-  const needs = plan.isDaemon ? "Rust 1.85 or newer and a C compiler" : "Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)";
-  const isRoot = plan.platform === "systemd" && !plan.isDaemon;
+  const hasRust = plan.localProgram === DAEMON;
+  const build = hasRust ? [[`cargo install --locked --root ${BUILT} --path ${CLONE}/server/engine/ticketingd`]] : [];
+  const python = plan.isMemory ? [] : pythonCommands(plan);
+  const needsRoot = plan.platform === "systemd" && !plan.isMemory;
+  // Rust is usually installed for one user, so root gets a block of its own.
+  const isSplit = needsRoot && hasRust;
+  const needs = [
+    ...(hasRust ? ["Rust 1.85 or newer", "a C compiler"] : []),
+    ...(plan.isMemory ? [] : ["Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)"]),
+  ];
   const machines = plan.isLocal || plan.isContainer ? "" : plan.isCluster ? " on each machine" : " on the server's machine";
   return {
     title: "Install",
     text:
-      `You need Linux, a clone of the repository, and ${needs}. Run this${isRoot ? " as root" : ""} in the root of the clone${machines}.` +
+      `You need ${new Intl.ListFormat("en").format(["Linux", "a clone of the repository", ...needs])}.` +
+      (hasRust && !plan.isMemory ? " Python is for the command ticketing, and for ticketing-admin, which backs up and recovers the data." : "") +
+      ` Run ${isSplit ? "the first block" : needsRoot ? "this as root" : "this"} in the root of the clone${machines}.` +
       ` It moves to the folder ${SETUP} next to the clone. Run all later steps there, also in new terminals.` +
-      " If you already have a folder from these steps, run this in that folder instead." +
-      (isRoot ? " Use the system's Python, because the service can't read home folders." : ""),
-    blocks: [{ id: "install", name: "Install commands", lines: chained(commands) }],
+      " If you already have a folder from these steps, start in that folder instead." +
+      (needsRoot ? " Use the system's Python, because the service can't read home folders." : ""),
+    blocks: [
+      { id: "install", name: "Install commands", lines: chained([move, ...build, ...(isSplit ? [] : python)]) },
+      ...(isSplit ? [{ id: "install-root", name: "Install commands as root", lines: chained([[INSTALL_DAEMON], ...python]) }] : []),
+    ],
   };
 }
 
@@ -121,7 +141,7 @@ function certificateLines(plan) {
   // Clients may already trust an authority, so the command must fail rather than replace one whose key is missing.
   const renew = `$(test -e certs/ca.pem || test -e ${authority} && echo --renew)`;
   return chained([
-    [`${installed(plan, plan.program)} certificates certs \\`, `  ${renew} \\`, ...hosts],
+    [`${installed(plan, plan.localProgram)} certificates certs \\`, `  ${renew} \\`, ...hosts],
     [`cp certs/ca.pem certs/server.pem certs/server.key ${shellWord(folder)}`],
     ...(plan.hasClientCa ? [[`{ test -s ${clients} || cp certs/ca.pem ${clients}; }`]] : []),
   ]);
@@ -136,7 +156,7 @@ function secretsStep(plan) {
   const lines = [`mkdir -p -m 700 ${shellWord(folder)}`];
   for (const name of [...Object.values(plan.secrets), ...plan.teams.map(teamFile)]) {
     const file = shellWord(`${folder}/${name}`);
-    lines.push(`test -s ${file} || (umask 077; ${installed(plan, plan.program)} secret > ${file})`);
+    lines.push(`test -s ${file} || (umask 077; ${installed(plan, plan.localProgram)} secret > ${file})`);
   }
   if (plan.teams.length) lines.push(...accessLines(plan));
   const notes = ["Run this on one machine. It keeps the secrets that already exist."];
@@ -181,13 +201,11 @@ function clientStep(plan) {
  */
 function checkStep(plan) {
   const [{ host, ports }] = plan.nodes;
-  const [words, text] = plan.isDaemon
+  const [words, text] = plan.isMemory
     ? [["ticketingd", "health", "--http-listen", address(host, ports.http)], "This prints “ready” if the server accepts clients."]
     : [["ticketing", "check"], "This tries each address with the variables above, and names anything that is wrong."];
-  const wait = plan.isCluster ? "Wait until all nodes have started." : "Wait until the server has started.";
-  const place = plan.hasHosts ? "" : " The service's name resolves only inside Kubernetes, so run this and the last step there.";
   const lines = commandLines([[installed(plan, words[0]), ...words.slice(1)]]);
-  return { title: "Check it", text: `${wait} ${text}${place}`, blocks: [{ id: "check", name: "Check command", lines }] };
+  return { title: "Check it", text, blocks: [{ id: "check", name: "Check command", lines }] };
 }
 
 /**
@@ -197,9 +215,9 @@ function checkStep(plan) {
 function consoleStep(plan) {
   const isHelm = plan.platform === "helm";
   const nodes = isHelm ? [address(LOOPBACK, USUAL_PORTS.http)] : plan.nodes.map(({ host, ports }) => address(host, ports.http));
-  if (plan.isDaemon) {
+  if (plan.isMemory) {
     const blocks = [{ id: "console", name: "Metrics URL", lines: [`http://${nodes[0]}/metrics`] }];
-    return { title: "Open the metrics", text: "ticketingd has metrics, but no console.", blocks };
+    return { title: "Open the metrics", text: "In memory mode, these steps leave the console off. The setting --http-token-file turns it on.", blocks };
   }
   const token = plan.secrets["http-token-file"];
   const forward = `kubectl --namespace ${plan.namespace} port-forward pod/ticketing-0 ${USUAL_PORTS.http}`;
@@ -223,19 +241,22 @@ function consoleStep(plan) {
  */
 function lockStep(plan) {
   const build = [
-    ["cargo", "install", "--locked", "--debug", "--root", plan.prefix, "--path", `${CLONE}/clients/rust`],
+    ["cargo", "install", "--locked", "--debug", "--root", BUILT, "--path", `${CLONE}/clients/rust`],
     ["--example", "quickstart", ...(plan.hasTls ? ["--features", "tls"] : [])],
   ];
-  const lines = plan.isDaemon
-    ? chained([commandLines(build), [installed(plan, "quickstart")]])
+  const lines = plan.isMemory
+    ? chained([commandLines(build), [`${BUILT}/bin/quickstart`]])
     : [`${installed(plan, "ticketing")} run orders/42 -- \\`, `  sh -c 'echo "I hold $TICKETING_KEY with token $TICKETING_TOKEN"'`];
   const grace = plan.chosen["restart-grace"];
   return {
     title: "Take your first lock",
     text:
-      `Run this in the terminal that has the client variables. It ${plan.isDaemon ? "builds the Rust client's example, which " : ""}` +
+      `When ${plan.isCluster ? "all nodes have" : "the server has"} started, run this in the terminal that has the client variables.` +
+      ` It ${plan.isMemory ? "builds the Rust client's example, which " : ""}` +
       "locks the key orders/42, prints its fencing token, and releases it." +
-      (grace && durationMs(grace) > 0 ? ` The first grant comes ${grace} after the start, as you chose.` : ""),
+      (grace && durationMs(grace) > 0 ? ` The first grant comes ${grace} after the start, when any earlier lease would have ended.` : "") +
+      (plan.hasHosts ? "" : " The service's name resolves only inside Kubernetes, so run this and the last step there.") +
+      " If it fails, go on to the check.",
     blocks: [{ id: "lock", name: "First lock", lines }],
   };
 }

@@ -11,6 +11,7 @@
 
 /** Docker's name for the volume of a durable server, which consists of the project's name and the service's name. */
 const DURABLE_VOLUME = "ticketing_ticketing";
+const BACKUPS = "/var/backups/ticketing";
 
 /**
  * Returns a command with one line for each group of words.
@@ -51,7 +52,7 @@ function environmentOf(plan, node) {
 function commandSteps(plan) {
   const program = installed(plan, plan.program);
   /** @param {Member} node */
-  const before = (node) => (plan.isDaemon ? [] : [`mkdir -p -m 700 ${shellWord(plan.isNested ? plan.data : plan.dataOf(node))}`]);
+  const before = (node) => (plan.isMemory ? [] : [`mkdir -p -m 700 ${shellWord(plan.isNested ? plan.data : plan.dataOf(node))}`]);
   const commands = forEachNode(plan, "command", "Start command", (node) => {
     const flags = Object.entries(plan.settingsOf(node)).map(([name, value]) => [`--${name}`, value]);
     return [...before(node), ...commandLines([[program], ...flags])];
@@ -76,17 +77,17 @@ function commandSteps(plan) {
  * @returns {Step[]}
  */
 function systemdSteps(plan) {
-  const isElsewhere = !plan.isDaemon && !`${plan.data}/`.startsWith(`${SERVER.stateDirectory}/`);
+  const isElsewhere = !plan.isMemory && !`${plan.data}/`.startsWith(`${SERVER.stateDirectory}/`);
   const unit = SERVER.unit.flatMap((line) => {
-    if (line.startsWith("ExecStart=")) return [line.replace("ticketing-server", plan.program)];
+    if (line.startsWith("ExecStart=")) return [line.replace(REFERENCE, plan.program)];
     if (line.startsWith("LimitNOFILE=") && plan.memory) return [line, `MemoryMax=${sizeText(plan.memory, "M")}`];
     const isLastOnState = line.startsWith("StateDirectoryMode=");
     return isElsewhere && isLastOnState ? [line, `ReadWritePaths=${unitPath(plan.data)}`] : [line];
   });
   const [folder, data] = [plan.folder, plan.data].map(shellWord);
-  const hasOwnData = !plan.isDaemon && plan.data !== SERVER.stateDirectory;
+  const hasOwnData = !plan.isMemory && plan.data !== SERVER.stateDirectory;
   const lines = [
-    ...(plan.isDaemon ? [`install ${installed(plan, plan.program)} ${SERVER.programDirectory}`] : []),
+    ...(plan.isMemory ? [INSTALL_DAEMON] : []),
     "id ticketing || useradd --system --user-group ticketing",
     `install -D -m 640 -g ticketing -t ${folder} ${madeFiles(plan)}`,
     ...(hasOwnData ? [`test -d ${data} || install -d -m 700 -o ticketing ${data}`] : []),
@@ -120,13 +121,35 @@ function projectOf(plan, node) {
 
 /**
  * @param {Plan} plan
+ * @param {Member} node
+ */
+function serviceOf(plan, node) {
+  return plan.isCluster ? `node${node.slot}` : "ticketing";
+}
+
+/**
+ * Returns the start of a command that runs a program in the image of ticketing-server. That of ticketingd has no other programs.
+ * @param {Plan} plan
+ * @param {string[][]} options
+ */
+function adminContainer(plan, options, program = "ticketing-admin") {
+  const isLocal = plan.isDaemon || plan.isImageLocal;
+  return [
+    ["docker", "run", "--rm", ...(isLocal ? ["--pull", "never"] : []), ...options[0]],
+    ...options.slice(1),
+    ["--entrypoint", program, `${plan.isDaemon ? REFERENCE : plan.image}:${SERVER.version}`],
+  ];
+}
+
+/**
+ * @param {Plan} plan
  * @param {Member[]} nodes The nodes that this file starts.
  */
 function composeFile(plan, nodes) {
   /** @param {Member} node */
   const volumeOf = (node) => (plan.isGrown && node.slot === 0 ? { external: true, name: DURABLE_VOLUME } : {});
   /** @param {Member} node */
-  const nameOf = (node) => (plan.isCluster ? `node${node.slot}` : "ticketing");
+  const nameOf = (node) => serviceOf(plan, node);
   const published = PORT_NAMES.filter((name) => plan.asksFor(name) && !(name === "peer" && plan.isLocal));
   /** @param {Member} node */
   const service = (node) => ({
@@ -140,14 +163,14 @@ function composeFile(plan, nodes) {
     }),
     volumes: [
       { type: "bind", source: plan.folder, target: "/etc/ticketing", read_only: true },
-      ...(plan.isDaemon ? [] : [`${nameOf(node)}:${SERVER.stateDirectory}`]),
+      ...(plan.isMemory ? [] : [`${nameOf(node)}:${SERVER.stateDirectory}`]),
     ],
     ...SERVER.service,
   });
   return composeLines({
     name: projectOf(plan, nodes[0]),
     services: Object.fromEntries(nodes.map((node) => [nameOf(node), service(node)])),
-    ...(!plan.isDaemon && { volumes: Object.fromEntries(nodes.map((node) => [nameOf(node), volumeOf(node)])) }),
+    ...(!plan.isMemory && { volumes: Object.fromEntries(nodes.map((node) => [nameOf(node), volumeOf(node)])) }),
   });
 }
 
@@ -157,8 +180,9 @@ function composeFile(plan, nodes) {
  */
 function imageStep(plan) {
   const image = `${plan.image}:${SERVER.version}`;
-  const { dockerfile, context } = plan.isDaemon ? SERVER.daemon.image : SERVER.image;
-  const lines = [`docker build -f ${CLONE}/${dockerfile} -t ${image} ${CLONE}/${context}`];
+  /** @type {(recipe: {dockerfile: string, context: string}, tag: string) => string} */
+  const build = ({ dockerfile, context }, tag) => `docker build -f ${CLONE}/${dockerfile} -t ${tag} ${CLONE}/${context}`;
+  const lines = [build(SERVER.images[plan.program], image)];
   let text = "Each machine needs the image, and this command needs the clone.";
   if (plan.platform === "helm" && plan.isImageLocal) {
     text = "To push the image to your registry, enter a name that starts with the registry under Image. Otherwise, load the image onto every machine yourself.";
@@ -166,6 +190,11 @@ function imageStep(plan) {
     text = "The image's name must start with your registry.";
     lines.push(`docker push ${image}`);
   }
+  if (plan.isDaemon && !plan.isMemory && plan.platform === "compose") {
+    lines.push(build(SERVER.images[REFERENCE], `${REFERENCE}:${SERVER.version}`));
+    text = "Each machine needs both images, and these commands need the clone. The second image has ticketing-admin, which backs up and recovers the data.";
+  }
+  text += " This project has never built an image: its tests run the servers with these settings, but without containers.";
   return { title: "Build the image", text, blocks: [{ id: "image", name: "Build command", lines }] };
 }
 
@@ -203,7 +232,37 @@ function composeSteps(plan) {
   return [
     { title: "Save the file", blocks },
     { title: "Start the containers", text, blocks: [{ id: "start", name: "Start commands", lines }] },
+    ...(plan.isMemory ? [] : [composeAdminStep(plan)]),
   ];
+}
+
+/**
+ * @param {Plan} plan
+ * @returns {Step}
+ */
+function composeAdminStep(plan) {
+  const [node] = plan.nodes;
+  const name = `${projectOf(plan, node)}-${serviceOf(plan, node)}-1`;
+  const volumes = [["--volumes-from", name], ["--volume", `${BACKUPS}:${BACKUPS}`]];
+  const snapshot = commandLines([
+    // The admin port is on the container's own loopback address.
+    ...adminContainer(plan, [...volumes, ["--network", `container:${name}`]]),
+    ["snapshot", "--secret-file", `/etc/ticketing/${plan.secrets["admin-secret-file"]}`],
+  ]);
+  const backup = [`sudo install -d -m 700 -o ${SERVER.imageUser} ${BACKUPS}`, `${snapshot.join("\n")} ${BACKUPS}/$(date +%F-%H%M%S).snap`];
+  const shell = commandLines(adminContainer(plan, [...volumes, ["--interactive", "--tty"]], "sh"));
+  return {
+    title: "Later: back up, restore or recover",
+    text:
+      `ticketing-admin runs in a container of its own, with the volumes of ${plan.isCluster ? "a node, here node 0" : "the server"}.` +
+      ` To restore or recover, stop ${plan.isCluster ? "all nodes" : "the server"} with “docker compose stop”, and open the shell.` +
+      ` There, follow docs/operate/backup.md, with ${SERVER.imageData} as the data directory.`,
+    blocks: [
+      ...(plan.hasAdmin ? [{ id: "backup", name: "Backup of the running server", lines: backup }] : []),
+      { id: "shell", name: "Shell with ticketing-admin", lines: shell },
+    ],
+    isFolded: true,
+  };
 }
 
 /**
@@ -245,7 +304,7 @@ function helmSteps(plan) {
   ];
   return [
     { title: "Save the values", blocks: [{ id: "values", name: "values.yaml", lines: yamlLines(values) }] },
-    { title: "Install the chart", blocks: [{ id: "start", name: "Helm commands", lines }] },
+    { title: "Install the chart", text: `For backups and recovery, see ${CLONE}/docs/kubernetes.md.`, blocks: [{ id: "start", name: "Helm commands", lines }] },
   ];
 }
 
@@ -255,11 +314,7 @@ function helmSteps(plan) {
  */
 function growStep(plan) {
   const grow = ["grow", "--slots", String(plan.size), "--data-dir"];
-  const container = [
-    ["docker", "run", "--rm", ...(plan.isImageLocal ? ["--pull", "never"] : []), "--volume", `${DURABLE_VOLUME}:${SERVER.stateDirectory}`],
-    ["--entrypoint", "ticketing-admin", `${plan.image}:${SERVER.version}`],
-    [...grow, SERVER.imageData],
-  ];
+  const container = [...adminContainer(plan, [["--volume", `${DURABLE_VOLUME}:${SERVER.stateDirectory}`]]), [...grow, SERVER.imageData]];
   const here = commandLines([[installed(plan, "ticketing-admin"), ...grow, plan.data]]);
   /** @type {Record<string, [string, string[]]>} */
   const ways = {
@@ -283,6 +338,6 @@ function stepsOf(plan) {
   /** @type {Record<string, (plan: Plan) => Step[]>} */
   const platforms = { command: commandSteps, systemd: systemdSteps, compose: composeSteps, helm: helmSteps };
   const before = [installStep, ...(plan.isContainer ? [imageStep] : []), secretsStep, ...(plan.isGrown ? [growStep] : [])];
-  const all = [...before, platforms[plan.platform], clientStep, checkStep, consoleStep, lockStep];
+  const all = [...before, platforms[plan.platform], consoleStep, clientStep, lockStep, checkStep];
   return all.flatMap((steps) => steps(plan));
 }

@@ -13,6 +13,7 @@
 {{- end }}
 {{- $settings := dict
   "TICKETING_CLUSTER" (join "," $cluster)
+  "TICKETING_DATA_DIR" "/var/lib/ticketing/data"
   "TICKETING_LISTEN" "0.0.0.0:5225,[::]:5225"
   "TICKETING_PEER_LISTEN" "0.0.0.0:5227,[::]:5227"
   "TICKETING_HTTP_LISTEN" "0.0.0.0:5228,[::]:5228"
