@@ -169,7 +169,8 @@ class Levels:
             [("cargo", "fmt", manifest, "--all", "--check"), clippy],
             missing=lacks("cargo"),
         )
-        kubernetes = ("kubernetes-validate", "--strict", "deploy/kubernetes.yaml")
+        manifests = ("deploy/kubernetes.yaml", "deploy/kubernetes-admin.yaml")
+        kubernetes = ("kubernetes-validate", "--strict", *manifests)
         hadolint = ("hadolint", "deploy/Dockerfile", "deploy/Dockerfile.ticketingd")
         yield Part("lint/deploy", [hadolint, kubernetes])
         yield Part("lint/workflows", [("actionlint",)], missing=lacks("actionlint"))
