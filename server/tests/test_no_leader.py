@@ -30,3 +30,9 @@ def hello(slot: int, cluster_id: bytes = b"", *, is_empty: bool = True) -> PeerH
 )
 def test_the_reason_names_the_slots(cluster_id: bytes, peers: list[PeerHello], said: str) -> None:
     assert said in why(0, 3, cluster_id, {peer.slot: peer for peer in peers})
+
+
+@pytest.mark.parametrize("cluster_id", [b"", CLUSTER])
+def test_a_node_with_another_secret_is_not_called_unreachable(cluster_id: bytes) -> None:
+    said = why(0, 3, cluster_id, {}, secrets_differ=True)
+    assert said.endswith("1 and 2 are not connected: the nodes have different cluster secrets")

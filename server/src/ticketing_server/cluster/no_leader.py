@@ -4,20 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from ticketing_server.peers.handshake import SECRETS_DIFFER
 from ticketing_server.peers.messages import PeerHello
 
 
-def why(slot: int, slots: int, cluster_id: bytes, peers: Mapping[int, PeerHello]) -> str:
+def why(
+    slot: int,
+    slots: int,
+    cluster_id: bytes,
+    peers: Mapping[int, PeerHello],
+    *,
+    secrets_differ: bool = False,
+) -> str:
     """Explain why a node has no known leader.
 
     `slot` is the node's own slot. `peers` maps each connected peer's slot to its hello message.
+    `secrets_differ` names no slot, because a peer says who it is only after it has proved a secret.
     """
+    missing = f"not connected: {SECRETS_DIFFER}" if secrets_differ else "unreachable"
     away = [other for other in range(slots) if other != slot and other not in peers]
     foreign = [other for other, hello in peers.items() if hello.cluster_id]
     empty = [other for other, hello in peers.items() if not hello.cluster_id and hello.is_empty]
     used = [other for other in peers if other not in foreign and other not in empty]
     if cluster_id:
-        found = [f"{_slots(away)} unreachable"] if away else []
+        found = [f"{_slots(away)} {missing}"] if away else []
         if empty:
             found.append(
                 f"{_slots(empty)} empty, and an empty node has no vote until it has joined"
@@ -31,7 +41,7 @@ def why(slot: int, slots: int, cluster_id: bytes, peers: Mapping[int, PeerHello]
     elif used:
         text = f"this empty node won't found a cluster, because {_slots(used)} not empty"
     elif away:
-        text = f"a cluster is founded when all nodes are up, but {_slots(away)} unreachable"
+        text = f"a cluster is founded when all nodes are up, but {_slots(away)} {missing}"
     else:
         return "the cluster is being founded"
     return text

@@ -62,7 +62,8 @@ class NodeWatch:
             return delay
         if status.leader_slot is None:
             reason = "" if peers is None else no_leader.why(
-                status.slot, len(peers.settings.addresses), status.cluster_id, peers.up()
+                status.slot, len(peers.settings.addresses), status.cluster_id, peers.up(),
+                secrets_differ=peers.secrets_differ(),
             )  # fmt: skip
             disk = "; this node's disk is slow" if self.slow_sync_s() else ""
             return f"no leader is known{reason and ': ' + reason}{disk}"

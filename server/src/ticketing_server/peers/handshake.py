@@ -26,6 +26,8 @@ BULK = formats.CHANNEL_BULK
 NONCE_BYTES = formats.NONCE_BYTES
 OTHER_CLUSTER = "other_cluster"
 """The rejection reason used when the peer belongs to another cluster."""
+SECRETS_DIFFER = "the nodes have different cluster secrets"
+"""The end of a refusal's text on both sides of the connection. A `refused` frame has no code."""
 
 _MAGIC = formats.PEER_MAGIC
 _TLS_HELLO, _TLS_ALERT = b"\x16\x03", b"\x15\x03"
@@ -291,7 +293,7 @@ class Handshake:
             if compare_digest(mac, self._mac(secret, card, is_dialer=not is_dialer))
         ]
         if not matching:
-            raise _refused("wrong_secret", "the nodes have different cluster secrets")
+            raise _refused("wrong_secret", SECRETS_DIFFER)
         if not self._is_proven:
             self._is_proven, self._secrets = True, (matching[0],)
             return self._prove(own.card() if is_dialer else b"")

@@ -1,16 +1,19 @@
 //! Explains to operators why a node has no known leader.
 
 use crate::fields::hex;
+use crate::peers::hello::SECRETS_DIFFER;
 use crate::peers::messages::PeerHello;
 
 /// Explain why the node in `slot` has no known leader. `peers` are the connected peers, ordered by slot.
-pub fn why(slot: u8, slots: usize, cluster_id: &[u8], peers: &[&PeerHello]) -> String {
+/// `secrets_differ` names no slot, because a peer says who it is only after it has proved a secret.
+pub fn why(slot: u8, slots: usize, cluster_id: &[u8], peers: &[&PeerHello], secrets_differ: bool) -> String {
+    let missing = if secrets_differ { format!("not connected: {SECRETS_DIFFER}") } else { "unreachable".into() };
     let those = |is_meant: fn(&PeerHello) -> bool| subject(peers.iter().filter(|it| is_meant(it)).map(|it| it.slot));
     let away = subject((0..slots as u8).filter(|&other| other != slot && peers.iter().all(|it| it.slot != other)));
     if !cluster_id.is_empty() {
         let empty =
             those(is_new).map(|empty| format!("{empty} empty, and an empty node has no vote until it has joined"));
-        let found = Vec::from_iter(away.map(|away| format!("{away} unreachable")).into_iter().chain(empty));
+        let found = Vec::from_iter(away.map(|away| format!("{away} {missing}")).into_iter().chain(empty));
         let belongs = format!("this node belongs to cluster {}", hex(cluster_id));
         if 1 + peers.iter().filter(|it| !is_new(it)).count() > slots / 2 {
             [vec![format!("{belongs}, and no leader has been elected yet")], found].concat().join("; ")
@@ -22,7 +25,7 @@ pub fn why(slot: u8, slots: usize, cluster_id: &[u8], peers: &[&PeerHello]) -> S
     } else if let Some(used) = those(|it| !it.is_empty) {
         format!("this empty node won't found a cluster, because {used} not empty")
     } else if let Some(away) = away {
-        format!("a cluster is founded when all nodes are up, but {away} unreachable")
+        format!("a cluster is founded when all nodes are up, but {away} {missing}")
     } else {
         "the cluster is being founded".into()
     }
@@ -70,7 +73,7 @@ mod tests {
                     versions: (1, 1),
                     extras: None,
                 }));
-            let reason = why(0, nodes.len(), &hellos[0].cluster_id, &Vec::from_iter(&hellos[1..]));
+            let reason = why(0, nodes.len(), &hellos[0].cluster_id, &Vec::from_iter(&hellos[1..]), false);
             assert!(reason.ends_with(said), "{nodes}: {reason}");
         }
     }

@@ -5,7 +5,7 @@
 use ring::hmac;
 
 use super::frames::{frame, Frame};
-use super::hello::{Card, Opening, PeerRefused};
+use super::hello::{Card, Opening, PeerRefused, SECRETS_DIFFER};
 use crate::formats_gen::*;
 
 /// The state machine for one end of a handshake.
@@ -81,7 +81,7 @@ impl Handshake {
         let candidates = &self.secrets[..if is_dialer { 1 } else { self.secrets.len() }];
         let covered = self.covered(card, !is_dialer);
         let Some(secret) = candidates.iter().find(|secret| hmac::verify(&key(secret), &covered, mac).is_ok()) else {
-            return Err(PeerRefused::told("wrong_secret", "the nodes have different cluster secrets".into()));
+            return Err(PeerRefused::told("wrong_secret", SECRETS_DIFFER.into()));
         };
         if !std::mem::replace(&mut self.is_proven, true) {
             self.secrets = vec![secret.clone()];

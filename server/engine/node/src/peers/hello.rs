@@ -9,6 +9,9 @@ use crate::raft::succession::Succession;
 /// The reason for refusing a peer that belongs to another cluster.
 pub const OTHER_CLUSTER: &str = "other_cluster";
 
+/// The end of a refusal's text on both sides of the connection. A `refused` frame has no code.
+pub const SECRETS_DIFFER: &str = "the nodes have different cluster secrets";
+
 /// Rejects a connection.
 #[derive(Debug)]
 pub struct PeerRefused {

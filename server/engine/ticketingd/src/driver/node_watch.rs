@@ -85,7 +85,9 @@ impl NodeWatch {
         } else if let Some(reason) = peers.and_then(|peers| too_far(peers, raft)) {
             Some(reason)
         } else if leader_slot(raft).is_none() {
-            let why = peers.map(|peers| no_leader::why(peers.slot(), peers.slots(), cluster_id(raft), &peers.up()));
+            let why = peers.map(|peers| {
+                no_leader::why(peers.slot(), peers.slots(), cluster_id(raft), &peers.up(), peers.secrets_differ(now))
+            });
             let why = why.map_or(String::new(), |why| format!(": {why}"));
             let is_slow = now < self.slow_until_ns || waited_ns(node, now) >= SLOW_SYNC_NS;
             Some(format!("no leader is known{why}{}", if is_slow { "; this node's disk is slow" } else { "" }))

@@ -30,6 +30,7 @@ from ticketing_server.peers.handshake import (
     CONTROL,
     NONCE_BYTES,
     OTHER_CLUSTER,
+    SECRETS_DIFFER,
     Handshake,
     Hello,
     PeerRefused,
@@ -59,6 +60,8 @@ REFUSED_RETRY_S = 2.0
 """The retry delay after a peer rejects the connection, in seconds."""
 BEAT_S = 0.5
 """If nothing has been sent on a connection for this long, a ping is sent."""
+SECRETS_DIFFER_S = 3 * REFUSED_RETRY_S
+"""How long a refused secret is remembered. The refused node tries again within this time."""
 _LIVE_BEATS = 3
 _ACCEPT_PAUSE_S = 1.0
 _DIAL_AGAIN = "an earlier process of the peer was still connected"
@@ -82,6 +85,7 @@ class Peers:
         """The connections that aren't admitted: in their handshake, waiting, or told to stop."""
         self._copies = Copies()
         self._unreachable: dict[int, str] = {}
+        self._secrets_differ_until_s = 0.0
         self._names: dict[int, PeerName] = {}
         self._bound: list[socket.socket] = []
         self._accepting: dict[asyncio.Task[None], None] = {}
@@ -170,6 +174,10 @@ class Peers:
             return of_majority(self.round_trips_ns().values(), len(self.settings.addresses))
         pair = self._pairs.get(slot)
         return 0 if pair is None else pair.round_trip.peer_to_majority_ns
+
+    def secrets_differ(self) -> bool:
+        """Return whether a handshake has just failed because of the cluster secret."""
+        return time.monotonic() < self._secrets_differ_until_s
 
     def awaited_slot(self) -> int | None:
         """Return a slot that this node can't dial until its first look-up has ended."""
@@ -467,6 +475,8 @@ class Peers:
     def refused(self, channel: Channel, refused: PeerRefused) -> None:
         """Log why a connection was rejected."""
         self.event("peer_refused", channel.where, str(refused), reason=refused.reason)
+        if str(refused).endswith(SECRETS_DIFFER):
+            self._secrets_differ_until_s = time.monotonic() + SECRETS_DIFFER_S
         if refused.reason == OTHER_CLUSTER:
             self.host.met_other_cluster(channel.hello)
 

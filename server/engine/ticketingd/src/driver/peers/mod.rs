@@ -24,7 +24,7 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_node::formats_gen::ANY_SLOT;
 use ticketing_node::log::{Level, Value};
 use ticketing_node::peers::copies::Copies;
-use ticketing_node::peers::hello::Card;
+use ticketing_node::peers::hello::{Card, SECRETS_DIFFER};
 use ticketing_node::peers::messages::PeerHello;
 use ticketing_node::peers::round_trips::of_majority;
 use ticketing_node::raft::messages::Message;
@@ -32,7 +32,7 @@ use ticketing_node::storage::reader::Reader;
 use ticketing_table::table::MS;
 
 use self::admission::{check_identity, give_up};
-use self::channel::{Channel, HANDSHAKE_NS};
+use self::channel::{Channel, Trouble, HANDSHAKE_NS};
 use self::dialer::Dialer;
 pub use self::outbox::Unreadable;
 use self::pair::{News, Pair, BULK, CONTROL};
@@ -47,6 +47,8 @@ type Node = ClusterNode<Socket>;
 
 /// If nothing has been sent on a connection for this long, a ping is sent.
 const BEAT_NS: u64 = 500 * MS;
+/// How long a refused secret is remembered. The refused node tries again within this time.
+const SECRETS_DIFFER_NS: u64 = 6_000 * MS;
 /// The most reads from one connection in a turn.
 const READS_PER_TURN: usize = 16;
 /// The number in the events of the listening sockets.
@@ -86,6 +88,7 @@ pub struct Peers {
     loose: Vec<Channel>,
     pairs: BTreeMap<u8, Pair>,
     copies: Copies,
+    secrets_differ_until_ns: u64,
     /// For each slot, the last process that may serve version 3 clients.
     warned_runs: BTreeMap<u8, u64>,
     /// The cluster id and `is_empty` that the peers know.
@@ -141,6 +144,7 @@ impl Peers {
             loose: Vec::new(),
             pairs: BTreeMap::new(),
             copies: Copies::default(),
+            secrets_differ_until_ns: 0,
             warned_runs: BTreeMap::new(),
             announced: (own.cluster_id, own.is_empty),
             numbers: Numbers(LISTENERS),
@@ -187,6 +191,11 @@ impl Peers {
     /// Return what each connected node has said about itself, by slot.
     pub fn up(&self) -> Vec<&PeerHello> {
         self.pairs.values().map(|pair| &pair.card.hello).collect()
+    }
+
+    /// Return whether a handshake has just failed because of the cluster secret.
+    pub fn secrets_differ(&self, now: u64) -> bool {
+        now < self.secrets_differ_until_ns
     }
 
     /// Return a slot that this node can't dial until its first look-up has ended.
@@ -336,7 +345,12 @@ impl Peers {
         match result.and_then(|()| channel.greet()) {
             Ok(true) => self.authenticated(node, place, now),
             Ok(false) => {}
-            Err(trouble) => give_up(node, channel, trouble, now),
+            Err(trouble) => {
+                if matches!(&trouble, Trouble::Refused(refused) if refused.text.ends_with(SECRETS_DIFFER)) {
+                    self.secrets_differ_until_ns = now + SECRETS_DIFFER_NS;
+                }
+                give_up(node, channel, trouble, now);
+            }
         }
         self.loose.iter_mut().filter(|it| it.number == number).for_each(Channel::see_end);
     }
