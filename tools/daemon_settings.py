@@ -26,19 +26,17 @@ REFUSED = {
 """The settings that only `ticketing-server` has, and what to do. ticketingd has all the others."""
 
 REWORDED = {
-    "http-listen": (" and the console", " and /status"),
     "http-host": (
-        " and the console; localhost, this machine's name and IP addresses are always accepted",
-        "; localhost, this machine's name and IP addresses are always accepted; in memory mode,"
-        " /status is off unless you set this or --http-token-file",
+        " are always accepted",
+        " are always accepted; unless you set this or --http-token-file, the console is off, and"
+        " in memory mode so is /status",
     ),
     "http-token-file": (
-        " and the console; without it, only requests from this machine are answered",
-        "; without it, only requests from this machine are answered; in memory mode, /status is"
-        " off unless you set this or --http-host",
+        " are answered",
+        " are answered; unless you set this or --http-host, the console is off, and in memory mode"
+        " so is /status",
     ),
     "admin-listen": (" (gRPC)", " (the Connect protocol, not gRPC)"),
-    "admin-secret-file": (" and for actions in the console", ""),
 }
 """The parts of descriptions that don't apply to ticketingd, and their replacements."""
 

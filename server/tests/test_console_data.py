@@ -8,6 +8,7 @@ import time
 from collections.abc import Coroutine, Iterator
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
@@ -236,6 +237,17 @@ def test_keys_and_their_queues() -> None:
             assert overview["oldest_waiter"]["keys"] == [r"key\x207"]
             free = get(server, "key", key="free")
             assert (free["ticket"], free["waiters"], free["queue"]) == (None, 0, [])
+
+
+def test_a_wrong_parameter_is_refused() -> None:
+    wrong = [("keys", {"after": text}) for text in ("x", "1:6", "1:zz", "1:é")]
+    wrong += [("key", {"key": key}) for key in ("", "k" * (c.KEY_BYTES_MAX + 1))]
+    wrong += [("key", {"key": "k", name: "1.5"}) for name in ("after", "holders_after")]
+    with ServerThread() as server:
+        for name, query in wrong:
+            with pytest.raises(HTTPError, match="400") as refused:
+                get(server, name, **query)
+            refused.value.close()
 
 
 def test_a_search_puts_the_exact_key_first_and_finds_clients() -> None:

@@ -141,7 +141,7 @@ def test_every_node_shows_all_keys_and_queues(browser: Any, secret_file: str) ->
     keys = [42] * 700 + [1_000 + number for number in range(WAITERS - 700)]
     waiting = [(f"waiter-{at % 5}", f"orders/{key}") for at, key in enumerate(keys)]
     with (
-        running_cluster(admin_secret_file=secret_file) as cluster,
+        running_cluster(http_host="localhost", admin_secret_file=secret_file) as cluster,
         locks_in_use(cluster.url, held, waiting),
     ):
         filled = max(map(applied, cluster.nodes))
@@ -429,7 +429,7 @@ def test_a_pause_of_grants_is_shown_with_the_keys(browser: Any) -> None:
 
 
 def test_a_follower_links_to_the_console_of_the_leader(browser: Any) -> None:
-    with running_cluster() as cluster:
+    with running_cluster(http_host="localhost") as cluster:
 
         def is_linked() -> bool:
             leader = cluster.leader(unanimous=True)

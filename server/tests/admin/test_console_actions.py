@@ -10,10 +10,11 @@ from urllib.parse import urlencode, urlsplit
 
 import pytest
 import ticketing.sync
-from patience import WAIT_S
+from patience import WAIT_S, eventually, wait_until_ready
+from test_console_data import get
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.settings.secrets import Secret
-from ticketing_server.testing import ServerProcess, ServerThread
+from ticketing_server.testing import ServerProcess, ServerThread, running_cluster
 from ticketing_server.web.site import Request
 
 SECRET = "secret-of-the-operators"
@@ -89,6 +90,34 @@ def test_the_server_shuts_down(secret_file: str) -> None:
         assert post(server, "drain", reason="r") == (200, "The server is shutting down.")
         assert server.process is not None
         assert server.process.wait(WAIT_S) == 0
+
+
+@pytest.mark.slow
+def test_a_cluster_is_run_from_its_consoles(secret_file: str) -> None:
+    def leader_says(text: str) -> bool:
+        return text in get(cluster.nodes[cluster.leader()], "overview")["health"]["text"]
+
+    def at_leader(name: str, **query: Any) -> bool:
+        return post(cluster.nodes[cluster.leader()], name, **query, reason="r")[0] == 200
+
+    with (
+        running_cluster(http_host="localhost", admin_secret_file=secret_file) as cluster,
+        ticketing.sync.connect(cluster.url) as client,
+    ):
+        wait_until_ready(*cluster.nodes)
+        ticket = client.acquire("orders/42", lease=3_600)
+        asked = {"key": "orders/42", "token": ticket.token}
+        other = (cluster.leader(unanimous=True) + 1) % 3
+        status, text = post(cluster.nodes[other], "release", **asked, reason="r")
+        assert (status, text.startswith("only the leader can end tickets")) == (409, True)
+        assert not at_leader("transfer", slot=7)
+        eventually(lambda: at_leader("transfer", slot=other), "the transfer begins")
+        eventually(lambda: leader_says(f"All 3 nodes are up, and node {other} leads."), "it leads")
+        eventually(lambda: at_leader("release", **asked), "the ticket is ended")
+        assert get(cluster.nodes[other], "key", key="orders/42")["ticket"] is None
+        assert post(cluster.nodes[other], "drain", reason="r")[0] == 200
+        assert cluster.nodes[other].wait() == 0
+        eventually(lambda: leader_says(f"leads. Node {other} isn't connected."), "it is missed")
 
 
 def test_beyond_loopback_actions_need_tls() -> None:

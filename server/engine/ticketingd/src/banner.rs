@@ -38,6 +38,8 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     }
     let names = settings.access.secrets.iter().map(|secret| &secret.name);
     let checks_clients = settings.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
+    let page = |name| http_listen.first().map(|address| format!("http://{}/{name}", address.reachable()));
+    let console = page("").filter(|_| settings.status.has_console).unwrap_or_default();
     if settings.logs_json {
         let mut fields = vec![
             ("version", Value::text(VERSION)),
@@ -45,6 +47,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             ("engine", Value::text("ticketingd")),
             ("url", Value::text(&url)),
             ("listen", Value::list(&listen)),
+            ("console", Value::text(&console)),
             ("admin_listen", Value::list(&admin_listen)),
             ("restart_grace_s", Value::seconds(settings.limits.restart_grace_ms * 1_000_000)),
             ("secrets", Value::list(names)),
@@ -72,7 +75,6 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         0 => "none: every program on this machine can take and release locks".into(),
         _ => format!("set ({})", joined(names, ", ")),
     };
-    let page = |name| http_listen.first().map(|address| format!("http://{}/{name}", address.reachable()));
     let rows = [
         ("clients", joined(clients, ", ")),
         // The clients of a cluster need every node's address.
@@ -82,6 +84,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         ("secret", secret),
         ("metrics", page("metrics").unwrap_or_else(|| "off".into())),
         ("status", page("status").filter(|_| settings.status.is_on).unwrap_or_default()),
+        ("console", console),
         ("admin", joined(&admin_listen, ", ")),
     ];
     let rows =

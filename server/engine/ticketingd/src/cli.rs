@@ -33,7 +33,8 @@ usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
 
 Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
 in memory. With --data-dir, they survive a restart. With --cluster, --slot and --data-dir, it is a node
-of a cluster. For the console, gRPC or clients of protocol version 3, use ticketing-server.
+of a cluster. With --http-host localhost, it serves the console. For gRPC or clients of protocol
+version 3, use ticketing-server.
 
   --check           test whether the server would start, then exit
   --print-settings  print every setting, its value and where the value comes from, then exit

@@ -1,37 +1,72 @@
-//! Parses HTTP requests, decides who may see `/status`, and encodes responses. A connection carries one request.
+//! Parses HTTP requests, decides who may see keys or act, and encodes responses. A connection carries one request.
 
 use ticketing_node::log::readable;
 
 use crate::admin::guard::Guard;
+use crate::admin::messages_gen::Method;
+use crate::console::actions::ACTIONS_OFF;
+use crate::console::assets::{self, Asset};
+use crate::console::queries::View;
 
 const HEADER_BYTES_MAX: usize = 16_384;
 const HEADERS_MAX: usize = 100;
 /// A request with one of these headers may have come from another machine, through a proxy.
 const FORWARDED: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+pub const OK: &str = "200 OK";
+pub const BAD_REQUEST: &str = "400 Bad Request";
 const UNAUTHORIZED: &str = "401 Unauthorized";
+const FORBIDDEN: &str = "403 Forbidden";
 const WRONG_METHOD: (&str, &str) = ("405 Method Not Allowed", "Use GET or HEAD.");
 pub const TEXT: &str = "text/plain; charset=utf-8";
+pub const JSON: &str = "application/json";
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Page {
     Health,
     Readiness,
     Metrics,
-    Status(Asker),
+    Guarded(Guarded, Asker),
     /// The status line and the text of an error.
     Error(&'static str, &'static str),
 }
 
-/// The parts of a request that decide whether it may see keys.
+/// `/status` and the parts of the console.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Guarded {
+    Status,
+    Asset(&'static Asset),
+    Query(View),
+    Action(Method),
+}
+
+impl Guarded {
+    fn at(path: &str) -> Option<Self> {
+        Some(match path {
+            "/status" => Guarded::Status,
+            "/console/overview" => Guarded::Query(View::Overview),
+            "/console/keys" => Guarded::Query(View::Keys),
+            "/console/key" => Guarded::Query(View::Key),
+            "/console/release" => Guarded::Action(Method::ForceRelease),
+            "/console/transfer" => Guarded::Action(Method::TransferLead),
+            "/console/drain" => Guarded::Action(Method::Drain),
+            _ => Guarded::Asset(assets::at(path)?),
+        })
+    }
+}
+
+/// The parts of a request for a guarded page.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Asker {
+    pub path: String,
+    pub query: String,
     pub host: Option<Vec<u8>>,
     authorization: Option<Vec<u8>>,
     is_forwarded: bool,
-    is_reading: bool,
+    is_same_origin: bool,
+    has_right_method: bool,
 }
 
-/// Why a request may not see `/status`.
+/// Why a request may not have a guarded page.
 pub struct Denial {
     pub status: &'static str,
     pub text: String,
@@ -39,17 +74,31 @@ pub struct Denial {
     pub event: Option<&'static str>,
 }
 
-impl Asker {
-    /// `guard` is None if the page is off. `is_local` says whether the request was sent to a loopback address.
-    pub fn admit(&self, guard: Option<&Guard>, is_local: bool) -> Result<(), Denial> {
-        let deny = |status, text: &str, event| Err(Denial { status, text: text.into(), event });
-        let Some(guard) = guard else {
-            let text = "In memory mode, /status is off by default, because it shows keys. To turn it on, start the \
-                        server with --http-token-file or with --http-host localhost.";
-            return deny("404 Not Found", text, None);
+fn deny<T>(status: &'static str, text: &str, event: Option<&'static str>) -> Result<T, Denial> {
+    Err(Denial { status, text: text.into(), event })
+}
+
+#[derive(Default)]
+pub struct Guards {
+    /// Has the token and the host names. None if all guarded pages are off.
+    pub pages: Option<Guard>,
+    /// Has the admin secrets. None if the console is off.
+    pub console: Option<Guard>,
+}
+
+impl Guards {
+    /// Return the name of an action's secret. `is_local` says whether the request was sent to a loopback address.
+    pub fn admit(&self, page: Guarded, asker: &Asker, is_local: bool) -> Result<&str, Denial> {
+        let Some(guard) = self.pages.as_ref().filter(|_| page == Guarded::Status || self.console.is_some()) else {
+            let what = if page == Guarded::Status { "In memory mode, /status" } else { "The console" };
+            let text = format!(
+                "{what} is off by default, because it shows keys. To turn it on, start the server with \
+                 --http-token-file or with --http-host localhost."
+            );
+            return deny("404 Not Found", &text, None);
         };
         // An attacker may point a domain at this server. Requests from the attacker's page then carry that domain.
-        if let Some(host) = self.host.as_ref().filter(|host| !guard.is_known_host(host)) {
+        if let Some(host) = asker.host.as_ref().filter(|host| !guard.is_known_host(host)) {
             let text = format!(
                 "{} in the Host header is not a name of this server. Use localhost, this machine's name or an IP \
                  address, or add the name with --http-host.",
@@ -57,21 +106,51 @@ impl Asker {
             );
             return deny("421 Misdirected Request", &text, Some("http_foreign_host"));
         }
-        if !self.is_reading {
-            return deny(WRONG_METHOD.0, WRONG_METHOD.1, None);
+        match page {
+            Guarded::Action(_) if !asker.has_right_method => deny(WRONG_METHOD.0, "Use POST.", None),
+            _ if !asker.has_right_method => deny(WRONG_METHOD.0, WRONG_METHOD.1, None),
+            Guarded::Action(_) => self.admit_action(asker, is_local),
+            // The page has no data, and must load before it can ask for the token.
+            Guarded::Asset(_) => Ok(""),
+            Guarded::Status | Guarded::Query(_) => admit_reader(guard, asker, is_local).map(|()| ""),
         }
-        match guard.admit(self.authorization.as_deref()) {
-            Ok(None) if !is_local || self.is_forwarded => {
-                let text = "Only this machine can see keys and clients. To allow others, such as the host of a \
-                            container, start the server with --http-token-file.";
-                deny("403 Forbidden", text, None)
+    }
+
+    /// An action needs a secret even on loopback, because any page in a local browser can reach that.
+    fn admit_action(&self, asker: &Asker, is_local: bool) -> Result<&str, Denial> {
+        if !is_local {
+            let text = "Actions from other machines need TLS, which this port doesn't offer. Put a proxy with TLS in \
+                        front of it on this machine, or use ticketing-admin.";
+            return deny(FORBIDDEN, text, None);
+        }
+        match self.console.as_ref().map_or(Ok(None), |guard| guard.admit(asker.authorization.as_deref())) {
+            Ok(None) => deny(FORBIDDEN, &format!("Actions are off. To turn them on, {ACTIONS_OFF}."), None),
+            _ if !asker.is_same_origin => {
+                let text = "Actions must come from the console itself, not from another site. If there is a proxy in \
+                            between, it must pass on the Host header with the port.";
+                deny(FORBIDDEN, text, Some("http_foreign_origin"))
             }
-            Ok(_) => Ok(()),
+            Ok(Some(name)) => Ok(name),
             Err(_) => {
-                let text =
-                    "This page needs the header 'Authorization: Bearer TOKEN', with the token from --http-token-file.";
+                let text = "Wrong secret. Compare it with the server's --admin-secret-file.";
                 deny(UNAUTHORIZED, text, Some("http_unauthorized"))
             }
+        }
+    }
+}
+
+fn admit_reader(guard: &Guard, asker: &Asker, is_local: bool) -> Result<(), Denial> {
+    match guard.admit(asker.authorization.as_deref()) {
+        Ok(None) if !is_local || asker.is_forwarded => {
+            let text = "Only this machine can see keys and clients. To allow others, such as the host of a container, \
+                        start the server with --http-token-file.";
+            deny(FORBIDDEN, text, None)
+        }
+        Ok(_) => Ok(()),
+        Err(_) => {
+            let text =
+                "This page needs the header 'Authorization: Bearer TOKEN', with the token from --http-token-file.";
+            deny(UNAUTHORIZED, text, Some("http_unauthorized"))
         }
     }
 }
@@ -92,7 +171,7 @@ pub fn parse(data: &[u8]) -> Option<Request> {
         Ok(_) | Err(httparse::Error::TooManyHeaders) => {
             Page::Error("431 Request Header Fields Too Large", "The headers are too large.")
         }
-        Err(_) => Page::Error("400 Bad Request", "This is not a valid HTTP request."),
+        Err(_) => Page::Error(BAD_REQUEST, "This is not a valid HTTP request."),
     };
     Some(Request { page, wants_body: head.method != Some("HEAD") })
 }
@@ -103,24 +182,30 @@ fn route(head: &httparse::Request) -> Page {
         return Page::Error("413 Content Too Large", "The request must not have a body.");
     }
     let is_reading = matches!(head.method, Some("GET" | "HEAD"));
-    match head.path.and_then(|target| target.split('?').next()) {
-        Some("/healthz" | "/readyz" | "/metrics") if !is_reading => Page::Error(WRONG_METHOD.0, WRONG_METHOD.1),
-        Some("/healthz") => Page::Health,
-        Some("/readyz") => Page::Readiness,
-        Some("/metrics") => Page::Metrics,
-        Some("/status") if all("host").count() > 1 => {
-            Page::Error("400 Bad Request", "The request must have only one Host header.")
+    let target = head.path.unwrap_or_default();
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    match (path, Guarded::at(path)) {
+        ("/healthz" | "/readyz" | "/metrics", _) if !is_reading => Page::Error(WRONG_METHOD.0, WRONG_METHOD.1),
+        ("/healthz", _) => Page::Health,
+        ("/readyz", _) => Page::Readiness,
+        ("/metrics", _) => Page::Metrics,
+        (_, None) => {
+            Page::Error("404 Not Found", "This page doesn't exist. There are: / /metrics /healthz /readyz /status")
         }
-        Some("/status") => Page::Status(Asker {
-            host: all("host").next().map(Vec::from),
-            authorization: all("authorization").next_back().map(Vec::from),
-            is_forwarded: FORWARDED.into_iter().any(|name| all(name).next().is_some()),
-            is_reading,
-        }),
-        _ => {
-            let text = "This page doesn't exist. There are: /metrics /healthz /readyz /status. Only ticketing-server \
-                        has the console.";
-            Page::Error("404 Not Found", text)
+        _ if all("host").count() > 1 => Page::Error(BAD_REQUEST, "The request must have only one Host header."),
+        (_, Some(page)) => {
+            let host = all("host").next();
+            let origin = all("origin").next_back().and_then(|it| std::str::from_utf8(it).ok()?.split_once("://"));
+            let asker = Asker {
+                path: path.into(),
+                query: query.into(),
+                host: host.map(Vec::from),
+                authorization: all("authorization").next_back().map(Vec::from),
+                is_forwarded: FORWARDED.into_iter().any(|name| all(name).next().is_some()),
+                is_same_origin: origin.is_some_and(|(_, origin)| Some(origin.as_bytes()) == host),
+                has_right_method: if let Guarded::Action(_) = page { head.method == Some("POST") } else { is_reading },
+            };
+            Page::Guarded(page, asker)
         }
     }
 }
@@ -128,12 +213,26 @@ fn route(head: &httparse::Request) -> Page {
 impl Request {
     /// Return the response. A line ending is added to `text`.
     pub fn response(&self, status: &str, content_type: &str, text: &str) -> Vec<u8> {
-        let challenge = if status == UNAUTHORIZED { "WWW-Authenticate: Bearer realm=\"ticketing\"\r\n" } else { "" };
+        self.encode(status, content_type, "", text, "\n")
+    }
+
+    pub fn asset(&self, asset: &Asset) -> Vec<u8> {
+        self.encode(OK, asset.content_type, assets::POLICY, asset.body, "")
+    }
+
+    fn encode(&self, status: &str, content_type: &str, headers: &str, text: &str, end: &str) -> Vec<u8> {
+        let (methods, realm) = match self.page {
+            Page::Guarded(Guarded::Action(_), _) => ("POST", "ticketing-admin"),
+            _ => ("GET, HEAD", "ticketing"),
+        };
+        let challenge = (status == UNAUTHORIZED).then(|| format!("WWW-Authenticate: Bearer realm=\"{realm}\"\r\n"));
         let head = format!(
-            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nAllow: GET, HEAD\r\n\
-             {challenge}Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n",
-            text.len() + 1
+            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nAllow: {methods}\r\n{}{headers}\
+             Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\n\
+             Connection: close\r\n\r\n",
+            text.len() + end.len(),
+            challenge.unwrap_or_default()
         );
-        if self.wants_body { format!("{head}{text}\n") } else { head }.into_bytes()
+        if self.wants_body { [&head, text, end].concat() } else { head }.into_bytes()
     }
 }

@@ -2,6 +2,9 @@
 
 use std::fmt::{Display, Write};
 
+/// The names and values of an object.
+pub type Fields = Vec<(&'static str, String)>;
+
 pub fn text(text: &str) -> String {
     let mut quoted = String::from('"');
     for letter in text.chars() {

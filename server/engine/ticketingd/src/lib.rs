@@ -1,7 +1,7 @@
 //! A Ticketing server that behaves like `ticketing-server`, the reference. It leaves the locking rules to
 //! the crate `ticketing-table`, and the rules for clients and the log to `ticketing-node`.
 //!
-//! `admin`, `http` and `metrics` do no I/O. `driver` connects everything to sockets and files.
+//! `admin`, `console`, `http` and `metrics` do no I/O. `driver` connects everything to sockets and files.
 
 // The only exceptions are three calls into the C library, in `driver/memory.rs`.
 #![deny(unsafe_code)]
@@ -10,6 +10,7 @@ pub mod admin;
 mod banner;
 mod certificates;
 pub mod cli;
+pub mod console;
 pub mod driver;
 pub mod http;
 mod json;

@@ -17,7 +17,7 @@ use crate::admin::answers;
 use crate::admin::messages_gen::{Ticket, Waiter, WaiterState};
 use crate::driver::core::{Core, Pause};
 use crate::driver::node_driver::NodeDriver;
-use crate::json::{list, object, or_null, text};
+use crate::json::{list, object, or_null, text, Fields};
 use crate::VERSION;
 
 /// The most tickets that the page lists, and the most waiters.
@@ -27,15 +27,29 @@ const LIST_BYTES_MAX: usize = 1 << 20;
 
 /// Return the page without its last line ending. Only the search for the longest queue grows with the table.
 pub fn page(core: &impl Core, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> String {
+    let table = core.view().table();
+    let (tickets, waiters) = overview(table);
+    let tickets = fitting(tickets.into_iter().map(|it| ticket(&answers::ticket(core, it, now), knows_clients(core))));
+    let waiters = fitting(waiters.into_iter().map(|it| waiter(&answers::waiter(core, it, now))));
+    let are_all_listed = (tickets.len(), waiters.len()) == (table.tickets.len(), table.waiters.len());
+    let longest_queue = table.queues.iter().map(|(_, queue)| queue.len()).max().unwrap_or(0);
+    object(summary(core, longest_queue, uptime_ns, loop_lag_ns, now).into_iter().chain([
+        ("tickets_listed", list(tickets)),
+        ("waiters_listed", list(waiters)),
+        ("all_listed", are_all_listed.to_string()),
+    ]))
+}
+
+/// Connections aren't replicated, so in a cluster only the leader knows them.
+pub fn knows_clients(core: &impl Core) -> bool {
+    core.node().is_none_or(|driver| driver.node.raft().is_leader())
+}
+
+/// Return the fields that the console shows too.
+pub fn summary(core: &impl Core, longest_queue: usize, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Fields {
     let (dispatcher, table, pause) = (core.view(), core.view().table(), core.pause(now));
     let node = core.node().map(|driver| &driver.node);
     let mode = node.map_or("memory", |node| if node.settings.is_durable_alone { "durable" } else { "cluster" });
-    // Connections aren't replicated, so in a cluster only the leader knows them.
-    let knows_clients = node.is_none_or(|node| node.raft().is_leader());
-    let (tickets, waiters) = overview(table);
-    let tickets = fitting(tickets.into_iter().map(|it| ticket(&answers::ticket(core, it, now), knows_clients)));
-    let waiters = fitting(waiters.into_iter().map(|it| waiter(&answers::waiter(core, it, now))));
-    let are_all_listed = (tickets.len(), waiters.len()) == (table.tickets.len(), table.waiters.len());
     let mut languages = BTreeMap::new();
     for (&(_, _, language), count) in dispatcher.counters.welcomed.iter().filter(|(_, &count)| count > 0) {
         *languages.entry(language).or_insert(0) += count;
@@ -60,7 +74,7 @@ pub fn page(core: &impl Core, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Str
         ("waiters", table.waiters.len().to_string()),
         ("waiters_held_back", table.held_back.to_string()),
         ("waiters_detached", table.detached.to_string()),
-        ("longest_queue", table.queues.iter().map(|(_, queue)| queue.len()).max().unwrap_or(0).to_string()),
+        ("longest_queue", longest_queue.to_string()),
         ("oldest_waiter_age_s", seconds(oldest_age_ns / MS)),
         ("connections", languages.values().sum::<u64>().to_string()),
         ("connections_by_language", object(languages.iter().map(|(&name, count)| (name, count.to_string())))),
@@ -69,11 +83,8 @@ pub fn page(core: &impl Core, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Str
         ("requests_total", table.counts.results.as_flattened().iter().sum::<u64>().to_string()),
         ("tickets_ended_total", object(ended.map(|(reason, count)| (reason, count.to_string())))),
         ("uptime_s", seconds(uptime_ns / MS)),
-        ("tickets_listed", list(tickets)),
-        ("waiters_listed", list(waiters)),
-        ("all_listed", are_all_listed.to_string()),
     ];
-    object(server.into_iter().chain(core.node().map(|driver| ("node", node_fields(driver, &pause)))).chain(rest))
+    server.into_iter().chain(core.node().map(|driver| ("node", node_fields(driver, &pause)))).chain(rest).collect()
 }
 
 /// Return the numbers of some tickets and of the oldest waiters. The tickets that block those waiters come first.
@@ -103,7 +114,7 @@ fn fitting(items: impl Iterator<Item = String>) -> Vec<String> {
     }))
 }
 
-fn ticket(ticket: &Ticket, knows_clients: bool) -> String {
+pub fn ticket(ticket: &Ticket, knows_clients: bool) -> String {
     let fields = [
         ("keys", list(ticket.keys.iter().map(escaped))),
         ("token", text(&ticket.token.to_string())),
@@ -114,10 +125,10 @@ fn ticket(ticket: &Ticket, knows_clients: bool) -> String {
         ("held_s", seconds(ticket.held_ms)),
         ("left_s", seconds(ticket.left_ms)),
     ];
-    object(fields.into_iter().chain(limit_fields(ticket.limit)))
+    object(fields.into_iter().chain(limit_fields(Some(ticket.limit))))
 }
 
-fn waiter(waiter: &Waiter) -> String {
+pub fn waiter(waiter: &Waiter) -> String {
     let state = match waiter.state() {
         WaiterState::Attached => "attached",
         WaiterState::HeldBack => "held_back",
@@ -132,13 +143,13 @@ fn waiter(waiter: &Waiter) -> String {
         ("waited_s", seconds(waiter.waited_ms)),
         ("left_s", or_null(waiter.left_ms.map(seconds))),
     ];
-    object(fields.into_iter().chain(limit_fields(waiter.limit)))
+    object(fields.into_iter().chain(limit_fields(Some(waiter.limit))))
 }
 
 /// As in the clients, a reader is `shared` and has no `limit`.
-fn limit_fields(limit: u32) -> [(&'static str, String); 2] {
-    let is_shared = limit == u32::from(HOLDER_LIMIT_SHARED);
-    [("limit", or_null((!is_shared).then_some(limit))), ("shared", is_shared.to_string())]
+pub fn limit_fields(limit: Option<u32>) -> [(&'static str, String); 2] {
+    let is_shared = limit == Some(HOLDER_LIMIT_SHARED.into());
+    [("limit", or_null(limit.filter(|_| !is_shared))), ("shared", is_shared.to_string())]
 }
 
 /// Return a short hash of a client id. Anyone who knows the id itself can take over the client's connection.
@@ -147,7 +158,7 @@ fn client(id: u64) -> String {
 }
 
 /// Return bytes as printable ASCII without spaces, quotes or backslashes. Different keys always look different.
-fn escaped(data: impl AsRef<[u8]>) -> String {
+pub fn escaped(data: impl AsRef<[u8]>) -> String {
     let mut shown = String::new();
     for &byte in data.as_ref() {
         match byte {
@@ -158,11 +169,11 @@ fn escaped(data: impl AsRef<[u8]>) -> String {
     text(&shown)
 }
 
-fn seconds(ms: u64) -> String {
+pub fn seconds(ms: u64) -> String {
     format!("{:?}", ms as f64 / 1e3)
 }
 
-fn paused(pause: &Pause) -> String {
+pub fn pause_text(pause: &Pause) -> String {
     let mut left_s = pause.left_ns.div_ceil(SECOND);
     let parts = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)].map(|(unit, unit_s)| {
         let whole = left_s / unit_s;
@@ -170,10 +181,14 @@ fn paused(pause: &Pause) -> String {
         (whole > 0).then(|| format!("{whole} {unit}"))
     });
     let left = Vec::from_iter(parts.into_iter().skip_while(Option::is_none).take(2).flatten()).join(" ");
+    format!("Grants are paused for another {left}, because {}.", answers::why_paused(pause))
+}
+
+fn paused(pause: &Pause) -> String {
     object([
         ("reason", text(pause.reason)),
         ("left_s", seconds(pause.left_ns.div_ceil(MS))),
-        ("text", text(&format!("Grants are paused for another {left}, because {}.", answers::why_paused(pause)))),
+        ("text", text(&pause_text(pause))),
     ])
 }
 

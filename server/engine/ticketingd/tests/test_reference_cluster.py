@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from fnmatch import filter as matching
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -16,27 +14,11 @@ import test_snapshot_transfers as transfers
 import test_teams
 from durable import outrun_the_trailing_log
 from node_tests import REFERENCE, is_left_out, node_tests
-from reference_tests import InsteadOfThread, without
+from reference_tests import InsteadOfThread, as_class
 from ticketing_server.testing import ServerProcess, ServerThread, running_cluster
 from write_fixtures import SETTINGS, access_settings
 
 pytestmark = pytest.mark.slow
-
-
-def as_class(file: str, tests: list[str]) -> type:
-    """Return a class with a file's fixtures, and with some of its tests."""
-    if (folder := str((REFERENCE / file).parent)) not in sys.path:
-        sys.path.append(folder)
-    members = {}
-    for name, value in vars(import_module(Path(file).stem)).items():
-        if matching(tests, f"{name}::*"):
-            others = [m for m in dir(value) if m[:4] == "test" and f"{name}::{m}" not in tests]
-            members[name] = without(value, *others)
-        elif name in tests:
-            members[name] = staticmethod(value)
-        elif make_fixture := getattr(value, "_fixture_function_marker", None):
-            members[name] = make_fixture(staticmethod(value.__wrapped__))
-    return type("Test" + Path(file).stem[4:].title().replace("_", ""), (), members)
 
 
 def reused_classes() -> Iterator[type]:

@@ -32,7 +32,7 @@ ABOUT_THE_MACHINE = re.compile("--max-memory|ulimit")
 def plain(text: str) -> str:
     """Return a message without what the servers word differently."""
     text = re.sub(r"`[^`]* secret`", "`secret`", text)
-    return text.replace('"', "'").replace(" and the console", "")
+    return text.replace('"', "'")
 
 
 def compare(program: str, given: Given) -> None:

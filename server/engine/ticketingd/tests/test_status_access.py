@@ -1,4 +1,4 @@
-"""Runs the reference's tests of who may see /status against ticketingd."""
+"""Runs the reference's tests of who may see /status and the console against ticketingd."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ import test_http
 from patience import WAIT_S, eventually
 from test_http import TOKEN
 from ticketing_server.testing import ServerProcess
+from ticketing_server.web.assets import load_assets
 from ticketing_server.web.site import Response
 
 pytestmark = pytest.mark.slow
@@ -38,7 +39,7 @@ def socket_beside(pid: int) -> socket.socket:
 
 
 class Pages:
-    """Stands in for `http_pages.Pages`. ticketingd has no console, so /status takes its place."""
+    """Stands in for `http_pages.Pages`."""
 
     program: str
     folder: Path
@@ -56,7 +57,7 @@ class Pages:
     def denied(self) -> list[str]:
         def logged() -> list[str]:
             log = "".join(server.log for server in self._servers.values())
-            return re.findall(r"warning http_(\w+) path=/status host=", log)
+            return re.findall(r"warning http_(\w+) path=/\S* host=", log)
 
         eventually(lambda: len(logged()) >= self._denials, "a log line for each denial")
         return logged()
@@ -80,7 +81,6 @@ class Pages:
     def get(
         self, path: str, *, method: str = "GET", local: bool = True, **headers: str
     ) -> Response:
-        path = re.sub(r"^/(console/.*)?$", "/status", path)
         lines = [f"{name}: {value}\r\n" for name, value in ({"host": "[::1]"} | headers).items()]
         connection = self._connect(local)
         connection.sendall(f"{method} {path} HTTP/1.1\r\n{''.join(lines)}\r\n".encode("latin-1"))
@@ -109,6 +109,7 @@ class TestAccess:
     test_what_is_not_there = _pages.test_what_is_not_there
     test_nothing_can_be_changed = _pages.test_nothing_can_be_changed
     test_a_query_is_ignored = _pages.test_a_query_is_ignored
+    test_other_pages = _status.test_other_pages_do_not_need_it
     test_beyond_loopback = _status.test_beyond_loopback_without_a_token_it_is_refused
     test_behind_a_proxy = _status.test_behind_a_proxy_without_a_token_it_is_refused
     test_the_token_beyond_loopback = _status.test_beyond_loopback_it_needs_the_token
@@ -119,6 +120,25 @@ class TestAccess:
 def test_the_names_that_need_no_setting(host: str) -> None:
     answer = Pages(names=("locks",)).get("/status", host=host)
     assert (answer.status, answer.content_type) == (200, "application/json")
+
+
+def test_the_console_has_the_files_of_the_reference() -> None:
+    pages = Pages()
+    for path, asset in load_assets().items():
+        answer = pages.get(path)
+        assert (answer.body, answer.content_type) == (asset.body, asset.content_type), path
+        assert {*asset.headers, ("Referrer-Policy", "no-referrer")} <= set(answer.headers)
+
+
+def test_the_console_asks_with_get_and_acts_with_post_on_its_own_machine() -> None:
+    pages = Pages(token=TOKEN)
+    wrong_method = pages.get("/console/release")
+    assert (wrong_method.status, dict(wrong_method.headers)["Allow"]) == (405, "POST")
+    assert pages.get("/console/keys", method="POST").status == 405
+    assert pages.get("/console/dashboard.html").status == 404
+    assert pages.get("/console/drain", method="POST", host="evil.example").status == 421
+    far = pages.get("/console/drain", method="POST", local=False, authorization=f"Bearer {TOKEN}")
+    assert (far.status, b"need TLS" in far.body) == (403, True)
 
 
 def test_only_the_status_needs_the_token_and_says_so() -> None:

@@ -1,4 +1,4 @@
-"""Compares /status with the reference's, and tests what the page lists of a large table."""
+"""Compares /status and the console's data with the reference's, and tests a large table."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ import json
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 from flood import Flooder, acquire, share
 from patience import WAIT_S, eventually, wait_until_ready
 from plain_client import PlainClient
+from ticketing_server.driver.log import escape
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerProcess
 from ticketing_server.web.status import ITEMS_MAX
@@ -18,6 +20,15 @@ from ticketing_server.web.status import ITEMS_MAX
 pytestmark = pytest.mark.slow
 
 AWKWARD = b'a "b"\\\n<i>\xff\xc3\xa9'
+QUERIES = (
+    "overview",
+    "keys",
+    "keys?after=1:72656164",
+    "keys?text=x",
+    "keys?text=%C3%A9+&client=%C3%A9",
+    "keys?text=none&client=w",
+    *(f"key?key={key}" for key in ("read", "semaphore", "x", "unused", quote(escape(AWKWARD)))),
+)
 
 
 def serving(command: list[str], **settings: str) -> ServerProcess:
@@ -44,7 +55,7 @@ def masked(value: Any, *names: str) -> Any:
 
 @pytest.mark.parametrize("mode", ["memory", "durable"])
 def test_both_servers_show_the_same(program: str, mode: str, tmp_path: Path) -> None:
-    pages = []
+    pages, consoles = [], []
     for number, command in enumerate((ServerProcess.command(), [program])):
         settings = {"data_dir": str(tmp_path / str(number))} if mode == "durable" else {}
         with serving(command, reattach_grace="1m", **settings) as server, ExitStack() as stack:
@@ -68,8 +79,13 @@ def test_both_servers_show_the_same(program: str, mode: str, tmp_path: Path) -> 
             gone.close()
             eventually(lambda: page(server)["waiters_detached"], "it is detached")
             pages.append(page(server))
+            consoles.append([json.loads(server.get(f"/console/{it}", WAIT_S)) for it in QUERIES])
+            # The charts and the health depend on how long the server has run, and how smoothly.
+            for name in ("history", "health"):
+                consoles[-1][0][name] = list(consoles[-1][0][name])
     ids = ("token", "peer", "node_id", "cluster_id", "checksum", "commit", "applied", "pending")
     assert masked(pages[1], "engine", *ids) == masked(pages[0], "engine", *ids)
+    assert masked(consoles[1], "engine", *ids) == masked(consoles[0], "engine", *ids)
     assert (pages[1]["mode"], pages[1]["engine"], pages[1]["tickets"]) == (mode, "ticketingd", 5)
     assert 0 <= pages[1]["tickets_listed"][0]["held_s"] <= pages[1]["uptime_s"] < 3_000
     assert 3_000 < pages[1]["tickets_listed"][0]["left_s"] <= 3_600

@@ -184,7 +184,7 @@ def test_the_metrics_are_those_of_the_reference(start: Start, tmp_path: Path) ->
 def test_the_pages(start: Start) -> None:
     server = start()
     assert (server.get("/healthz"), server.get("/readyz?a=b")) == ("ok\n", "ready\n")
-    for page, advice in (("/", b"ticketing-server"), ("/status", b"--http-token-file")):
+    for page, advice in (("/", b"--http-host"), ("/status", b"--http-token-file")):
         with pytest.raises(HTTPError, match="404") as missing:
             server.get(page)
         with missing.value:

@@ -121,7 +121,7 @@ fn member(member: &MemberStatus, status: &ClusterStatus) -> pb::Member {
 }
 
 /// Return a client's connection, unless this node only directs that client to the leader.
-fn connection_of(core: &impl Core, client: u64) -> Option<&Connection> {
+pub fn connection_of(core: &impl Core, client: u64) -> Option<&Connection> {
     core.view().connection_of(client).filter(|it| core.node().is_none() || it.is_served_by_node())
 }
 

@@ -18,7 +18,7 @@ use crate::driver::core::Core;
 use crate::driver::snapshot_waiters;
 use crate::settings::as_written::for_shell;
 
-const REASON_CHARS_MAX: usize = 200;
+pub const REASON_CHARS_MAX: usize = 200;
 const COMMIT_TIMEOUT_NS: u64 = 5 * SECOND;
 const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
 
@@ -74,15 +74,19 @@ impl Call {
 
     /// Do a bounded amount of work. A call that is done must not be stepped again.
     pub fn step(&mut self, host: &mut Host<impl Core>) -> Progress {
+        self.try_step(host).unwrap_or_else(|it| Progress::Done(Response::refusal(&it, self.request.is_stream)))
+    }
+
+    /// Like `step`, but a refusal is an error instead of a response.
+    pub fn try_step(&mut self, host: &mut Host<impl Core>) -> Result<Progress, Refusal> {
         let latest = host.core.node().map_or(0, |driver| driver.node.raft().snapshot_index());
         let has_new_snapshot = std::mem::replace(&mut self.snapshot_index, latest) != latest;
-        let progress = match self.state {
+        match self.state {
             State::New => self.begin(host),
             // A snapshot from the leader replaces the table, and gives its items other numbers.
             State::Tickets(_) | State::Waiters(_) if has_new_snapshot => self.begin(host),
             _ => self.go_on(host),
-        };
-        progress.unwrap_or_else(|refusal| Progress::Done(Response::refusal(&refusal, self.request.is_stream)))
+        }
     }
 
     fn decode<T: Message + Default>(&self) -> Result<T, Refusal> {
@@ -131,7 +135,7 @@ impl Call {
         }
         expect_leader(&host.state(), "end tickets")?;
         let table = host.core.view().table();
-        let number = holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token))?;
+        let number = holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token.into()))?;
         let before = answers::ticket(host.core, number, host.now);
         self.log(
             host,
@@ -255,12 +259,12 @@ fn holder(table: &Table, key: &[u8], token: u64) -> Option<u32> {
     holders.next().filter(|&number| table.tickets[number].token == token)
 }
 
-fn no_such_ticket(table: &Table, key: &[u8], token: u64) -> Refusal {
+pub fn no_such_ticket(table: &Table, key: &[u8], token: i128) -> Refusal {
     let ((count, mut holders), name, look) = (table.holders_of(table.keys.find(key), 0), readable(key), look(key));
     let held = match holders.next() {
         None => return Code::NotFound.because(format!("nobody holds the key {name}; {look}")),
         Some(only) if count == 1 => format!("is held with token {}, not {token}", table.tickets[only].token),
-        Some(_) if token > 0 => format!("has {count} holders, but none with token {token}"),
+        Some(_) if token != 0 => format!("has {count} holders, but none with token {token}"),
         Some(_) => {
             let text = format!("the key {name} has {count} holders, so give the token of the one to release; {look}");
             return Code::InvalidArgument.because(text);

@@ -10,7 +10,7 @@ pub mod guard;
 pub mod messages_gen;
 pub mod request;
 pub mod response;
-mod walk;
+pub(crate) mod walk;
 
 /// Why a call was refused. The names are those of gRPC's status codes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,7 +40,7 @@ impl Code {
         }
     }
 
-    fn because(self, text: impl Into<String>) -> Refusal {
+    pub(crate) fn because(self, text: impl Into<String>) -> Refusal {
         Refusal { code: self, text: text.into() }
     }
 }

@@ -8,7 +8,7 @@ use ticketing_table::table::Table;
 const LIMIT_DEFAULT: u32 = 100;
 const LIMIT_MAX: u32 = 5_000;
 const PAGE_BYTES_MAX: usize = 1 << 20;
-const LOOKS_PER_STEP: u32 = 4_096;
+pub const LOOKS_PER_STEP: u32 = 4_096;
 const ITEMS_PER_STEP: usize = 256;
 
 /// Visit the next few items of a slab. Return the number to go on from, or None at the end.

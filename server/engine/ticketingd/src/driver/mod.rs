@@ -2,6 +2,7 @@
 //! the dispatcher once, and writes once to each connection that has output.
 
 mod admin;
+mod console;
 pub mod core;
 mod disk;
 mod listener;
@@ -142,9 +143,13 @@ impl<C: Core> Server<C> {
         }
         let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
         let mut listeners = bind("--listen", &settings.listen).map_err(Failure::Bind)?;
-        let mut web = Web::new(&settings.status);
+        let mut web = Web::new(settings, &core);
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen).map_err(Failure::Bind)?;
         web.process.expiries = expiries;
+        if let Some((peers, cluster)) = core.node_mut().and_then(NodeDriver::peers_mut).zip(settings.cluster.as_ref()) {
+            let listening = web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
+            peers.own_console = console::announced(listening, cluster);
+        }
         let admin =
             (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls).map(Box::new));
         let mut admin = admin.transpose().map_err(Failure::Bind)?;
@@ -195,7 +200,7 @@ impl<C: Core> Server<C> {
 
     /// Whether an operator has called `Drain`.
     pub fn is_stop_asked(&self) -> bool {
-        self.admin.as_ref().is_some_and(|admin| admin.is_stop_asked)
+        self.web.is_stop_asked || self.admin.as_ref().is_some_and(|admin| admin.is_stop_asked)
     }
 
     pub fn has_admin_calls(&self) -> bool {

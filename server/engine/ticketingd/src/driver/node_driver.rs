@@ -56,7 +56,7 @@ pub struct NodeDriver {
     /// The senders of the snapshots that are being decoded.
     decoding: Vec<u64>,
     /// Whether the node is about to stop.
-    is_leaving: bool,
+    pub is_leaving: bool,
     /// Whether the log from before the start has been applied.
     has_replayed: bool,
 }
@@ -168,6 +168,10 @@ impl NodeDriver {
             return Some("draining".into());
         }
         self.watch.not_ready(&self.node, self.peers(), now)
+    }
+
+    pub fn slow_sync_ns(&self, now: u64) -> Option<u64> {
+        self.watch.slow_sync_ns(&self.node, now)
     }
 
     pub fn is_restore_pause(&self) -> bool {

@@ -40,6 +40,8 @@ struct Gone {
 pub struct NodeWatch {
     /// The data directory, as it is shown.
     pub path: String,
+    /// How long the last slow write took, and until when it counts.
+    slow_ns: u64,
     slow_until_ns: u64,
     log_slow_from_ns: u64,
     gone: Option<Gone>,
@@ -89,7 +91,7 @@ impl NodeWatch {
                 no_leader::why(peers.slot(), peers.slots(), cluster_id(raft), &peers.up(), peers.secrets_differ(now))
             });
             let why = why.map_or(String::new(), |why| format!(": {why}"));
-            let is_slow = now < self.slow_until_ns || waited_ns(node, now) >= SLOW_SYNC_NS;
+            let is_slow = self.slow_sync_ns(node, now).is_some();
             Some(format!("no leader is known{why}{}", if is_slow { "; this node's disk is slow" } else { "" }))
         } else if raft.is_full {
             Some(node.serving.mode.full_cause.clone())
@@ -145,10 +147,16 @@ impl NodeWatch {
         }
     }
 
+    /// Return how long a recent or pending write has taken, if it was slow.
+    pub fn slow_sync_ns(&self, node: &Node, now: u64) -> Option<u64> {
+        let recent_ns = if now < self.slow_until_ns { self.slow_ns } else { 0 };
+        Some(recent_ns.max(waited_ns(node, now))).filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
+    }
+
     /// Record how long a write took.
     pub fn synced(&mut self, node: &mut Node, took_ns: u64, now: u64) {
         if took_ns >= SLOW_SYNC_NS {
-            self.slow_until_ns = now + SLOW_FOR_NS;
+            (self.slow_ns, self.slow_until_ns) = (took_ns, now + SLOW_FOR_NS);
             self.log_slow_disk(node, took_ns, &format!("took {:.1} s to sync", took_ns as f64 / 1e9), now);
         }
     }

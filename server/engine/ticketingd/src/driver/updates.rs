@@ -25,8 +25,11 @@ impl<C: Core> Server<C> {
             Update::Narrowed(secrets) => self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now),
             Update::Privileged(door, secrets) => {
                 match door {
-                    Door::Admin => self.admin.iter_mut().for_each(|admin| admin.guard.replace(&secrets)),
-                    Door::Status => self.web.guard.iter_mut().for_each(|guard| guard.replace(&secrets)),
+                    Door::Admin => {
+                        let of_port = self.admin.iter_mut().map(|admin| &mut admin.guard);
+                        of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
+                    }
+                    Door::Status => self.web.guards.pages.iter_mut().for_each(|guard| guard.replace(&secrets)),
                     Door::Peers => self.core.node_mut().into_iter().for_each(|node| node.use_cluster_secrets(&secrets)),
                 }
                 for warning in secrets::weak(&secrets) {

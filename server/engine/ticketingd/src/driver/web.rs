@@ -1,5 +1,5 @@
-//! Serves metrics, probes and `/status`. It shares a thread with the clients, so its connections, its rate and
-//! its cost are limited.
+//! Serves metrics, probes, `/status` and the console. It shares a thread with the clients, so its connections, its
+//! rate and its cost are limited.
 
 use std::collections::VecDeque;
 
@@ -11,14 +11,18 @@ use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
 use super::admin::machine_name;
+use super::console::{refused, Console, Work};
 use super::core::Core;
 use super::listener::Listener;
 use super::socket::Socket;
 use super::{system, Source};
+use crate::admin::calls::Host;
 use crate::admin::guard::Guard;
-use crate::http::{self, Asker, Denial, Page, Request, TEXT};
+use crate::console::actions::Action;
+use crate::console::queries::Query;
+use crate::http::{self, Asker, Denial, Guarded, Guards, Page, Request, BAD_REQUEST, JSON, OK, TEXT};
 use crate::metrics::{self, Process};
-use crate::settings::status::StatusSettings;
+use crate::settings::Settings;
 
 /// Above this number the oldest connection is closed, so that idle ones can't block a probe.
 const CONNECTIONS_MAX: usize = 64;
@@ -27,9 +31,17 @@ const KEPT_DESCRIPTORS: u64 = 28;
 const TIMEOUT_NS: u64 = 10 * SECOND;
 const SCRAPES_BURST: u64 = 20;
 const NS_PER_SCRAPE: u64 = 10 * MS;
-/// A page that took longer than this to render is reused for `FRESH_FOR_COSTS` times as long.
 const CHEAP_NS: u64 = 2 * MS;
 const FRESH_FOR_COSTS: u64 = 50;
+
+/// Return for how long a page is reused that took this long to make.
+pub fn fresh_for_ns(cost_ns: u64) -> u64 {
+    if cost_ns > CHEAP_NS {
+        FRESH_FOR_COSTS * cost_ns
+    } else {
+        0
+    }
+}
 
 /// A page, and the time until which it is reused.
 #[derive(Default)]
@@ -40,8 +52,7 @@ impl Costly {
         if now >= self.1 {
             let begun_ns = system::cpu_clock_ns();
             self.0 = render();
-            let cost_ns = system::cpu_clock_ns() - begun_ns;
-            self.1 = if cost_ns > CHEAP_NS { now + FRESH_FOR_COSTS * cost_ns } else { now };
+            self.1 = now + fresh_for_ns(system::cpu_clock_ns() - begun_ns);
         }
         &self.0
     }
@@ -50,6 +61,7 @@ impl Costly {
 enum Step {
     Reading(Vec<u8>),
     Waiting(Request),
+    Working(Request, Box<Work>),
     /// The rest of the response. Once it is sent, the peer is expected to close the connection.
     Writing(Vec<u8>),
 }
@@ -66,8 +78,10 @@ struct Visitor {
 pub struct Web {
     pub listeners: Vec<Listener>,
     pub process: Process,
-    /// Guards `/status`. None if that page is off.
-    pub guard: Option<Guard>,
+    pub guards: Guards,
+    /// Whether an operator has shut the server down in the console.
+    pub is_stop_asked: bool,
+    console: Option<Box<Console>>,
     started_ns: u64,
     visitors: VecDeque<Visitor>,
     next_number: u32,
@@ -77,10 +91,23 @@ pub struct Web {
 }
 
 impl Web {
-    pub fn new(status: &StatusSettings) -> Self {
+    pub fn new(settings: &Settings, core: &impl Core) -> Self {
+        let (status, admins) = (&settings.status, &settings.admin.secrets);
         let mut guard = Guard::new(status.token.as_slice(), &machine_name());
         guard.host_names.extend_from_slice(&status.hosts);
-        Web { guard: status.is_on.then_some(guard), started_ns: system::clock_ns(), ..Web::default() }
+        let guards = Guards {
+            pages: status.is_on.then_some(guard),
+            console: status.has_console.then(|| Guard::new(admins, "")),
+        };
+        let console = status.has_console.then(|| Box::new(Console::new(core, !admins.is_empty())));
+        Web { guards, console, started_ns: system::clock_ns(), ..Web::default() }
+    }
+
+    /// Return the console if it is on, and the server as its queries and actions see it.
+    fn console<'a, C>(&'a mut self, core: &'a mut C, now: u64) -> Option<(&'a mut Console, Host<'a, C>)> {
+        let console = self.console.as_deref_mut()?;
+        let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
+        Some((console, Host { core, now, uptime_ns, loop_lag_ns, is_stop_asked: &mut self.is_stop_asked }))
     }
 
     pub fn on_event(&mut self, number: u32, event: &Event) {
@@ -97,6 +124,9 @@ impl Web {
     /// Do a bounded amount of work, and return when to call again.
     pub fn turn(&mut self, registry: &Registry, core: &mut impl Core, now: u64) -> u64 {
         let mut due_ns = self.accept(registry, now);
+        if let Some((console, host)) = self.console(core, now) {
+            console.turn(&host);
+        }
         for _ in 0..self.visitors.len() {
             let Some(mut visitor) = self.visitors.pop_front() else { break };
             let is_unread = || matches!(visitor.step, Step::Reading(_)) && visitor.socket.has_input();
@@ -109,7 +139,7 @@ impl Web {
                 self.visitors.push_back(visitor);
             }
         }
-        due_ns
+        self.console.as_ref().map_or(due_ns, |console| due_ns.min(console.due_ns))
     }
 
     fn accept(&mut self, registry: &Registry, now: u64) -> u64 {
@@ -145,14 +175,19 @@ impl Web {
             }
         }
         if let Step::Waiting(request) = step {
-            let is_costly = matches!(request.page, Page::Metrics | Page::Status(_));
+            let is_costly = matches!(request.page, Page::Metrics | Page::Guarded(..));
             if !is_costly || self.scrapes.take(SCRAPES_BURST, NS_PER_SCRAPE, now) {
-                *step = Step::Writing(self.respond(request, socket, core, now));
+                *step = self.respond(request, socket, core, now);
+            }
+        }
+        if let (Step::Working(request, work), Some((console, mut host))) = (&mut *step, self.console(core, now)) {
+            if let Some(response) = console.go_on(request, work, &mut host) {
+                *step = Step::Writing(response);
             }
         }
         match step {
             Step::Reading(_) => !socket.has_ended,
-            Step::Waiting(_) => true,
+            Step::Waiting(_) | Step::Working(..) => true,
             Step::Writing(rest) => {
                 if std::mem::take(&mut visitor.may_write) {
                     let (bytes, is_full) = socket.write(rest);
@@ -167,37 +202,53 @@ impl Web {
         }
     }
 
-    fn respond(&mut self, request: &Request, socket: &Socket, core: &mut impl Core, now: u64) -> Vec<u8> {
-        match &request.page {
+    fn respond(&mut self, request: &Request, socket: &Socket, core: &mut impl Core, now: u64) -> Step {
+        Step::Writing(match &request.page {
             Page::Error(status, text) => request.response(status, TEXT, text),
-            Page::Health => request.response("200 OK", TEXT, "ok"),
+            Page::Health => request.response(OK, TEXT, "ok"),
             Page::Readiness => match core.not_ready(now) {
                 Some(reason) => request.response("503 Service Unavailable", TEXT, &reason),
-                None => request.response("200 OK", TEXT, "ready"),
+                None => request.response(OK, TEXT, "ready"),
             },
             Page::Metrics => {
                 let text = self.metrics.get(now, || metrics::render(core, &self.process, &system::usage(), now));
-                request.response("200 OK", metrics::CONTENT_TYPE, text)
+                request.response(OK, metrics::CONTENT_TYPE, text)
             }
-            Page::Status(asker) => match self.admit(asker, socket, core, now) {
-                Err(denial) => request.response(denial.status, TEXT, &denial.text),
-                Ok(()) => {
+            Page::Guarded(page, asker) => match (*page, self.admit(*page, asker, socket, core, now)) {
+                (_, Err(denial)) => request.response(denial.status, TEXT, &denial.text),
+                (Guarded::Status, _) => {
                     let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
                     let text = self.status.get(now, || crate::status::page(core, uptime_ns, loop_lag_ns, now));
-                    request.response("200 OK", "application/json", text)
+                    request.response(OK, JSON, text)
                 }
+                (Guarded::Asset(asset), _) => request.asset(asset),
+                (Guarded::Query(view), _) => match Query::parse(view, &asker.query) {
+                    Ok(query) => return Step::Working(request.clone(), Box::new(Work::Query(query))),
+                    Err(text) => request.response(BAD_REQUEST, TEXT, &text),
+                },
+                (Guarded::Action(method), Ok(caller)) => match Action::parse(method, &asker.query, caller, core) {
+                    Ok(action) => return Step::Working(request.clone(), Box::new(Work::Action(action))),
+                    Err(refusal) => refused(request, &refusal),
+                },
             },
-        }
+        })
     }
 
-    /// Check whether a request may see `/status`, and log a suspicious one.
-    fn admit(&self, asker: &Asker, socket: &Socket, core: &mut impl Core, now: u64) -> Result<(), Denial> {
+    /// Check whether a request may have a page, and log a suspicious one. Return the name of an action's secret.
+    fn admit(
+        &self,
+        page: Guarded,
+        asker: &Asker,
+        socket: &Socket,
+        core: &mut impl Core,
+        now: u64,
+    ) -> Result<String, Denial> {
         let own_address = socket.options().local_addr().ok().and_then(|address| address.as_socket());
         let is_local = own_address.is_some_and(|address| address.ip().to_canonical().is_loopback());
-        asker.admit(self.guard.as_ref(), is_local).inspect_err(|denial| {
+        self.guards.admit(page, asker, is_local).map(String::from).inspect_err(|denial| {
             let Some(event) = denial.event else { return };
             let fields = || {
-                vec![("path", Value::text("/status")), ("host", Value::Text(asker.host.clone().unwrap_or_default()))]
+                vec![("path", Value::text(&asker.path)), ("host", Value::Text(asker.host.clone().unwrap_or_default()))]
             };
             core.dispatcher().log.limited(now, Level::Warning, event, "", fields);
         })

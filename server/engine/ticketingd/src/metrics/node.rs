@@ -14,8 +14,8 @@ const SNAPSHOT_BOUNDS_MS: [u64; 9] = [100, 500, 1_000, 2_500, 5_000, 10_000, 30_
 
 /// A histogram of durations.
 pub struct Durations {
-    bounds_ns: Vec<u64>,
-    counts: Vec<u64>,
+    pub bounds_ns: Vec<u64>,
+    pub counts: Vec<u64>,
     sum_ns: u128,
 }
 

@@ -54,11 +54,14 @@ impl AdminSettings {
         Err(format!("{called} {exposed}: other machines may connect, so the server needs {needs}"))
     }
 
-    pub fn warnings(&self, given: &Given) -> Vec<String> {
+    pub fn warnings(&self, given: &Given, has_console: bool) -> Vec<String> {
         if self.listen.is_empty() {
-            let unused = ["admin-secret-file", "admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"];
-            let unused = unused.into_iter().filter(|name| given.has(name)).map(|name| given.called(name));
-            return unused.map(|called| format!("{called} has no effect, because --admin-listen is off")).collect();
+            let unused =
+                |name, why| given.has(name).then(|| format!("{} has no effect, because {why}", given.called(name)));
+            let secret = unused("admin-secret-file", "--admin-listen and the console are off").filter(|_| !has_console);
+            let tls = ["admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"]
+                .map(|it| unused(it, "--admin-listen is off"));
+            return [secret].into_iter().chain(tls).flatten().collect();
         }
         let is_open = given.has("access-file") && !self.authenticates();
         let open = self.listen.iter().filter(|address| is_open && !address.is_unix());

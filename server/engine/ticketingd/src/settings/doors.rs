@@ -28,7 +28,7 @@ impl Door {
 
     /// Return what messages call the door.
     pub fn name(self) -> &'static str {
-        ["administration", "/status", "the port for other nodes"][self as usize]
+        ["administration", "/status and the console", "the port for other nodes"][self as usize]
     }
 
     pub fn read(self, path: &Path) -> Parsed<Vec<Secret>> {

@@ -117,7 +117,7 @@ impl Settings {
     /// Return the file of secrets of each door that is in use and has one.
     pub fn door_files(&self) -> Vec<(Door, PathBuf)> {
         let files = [
-            self.admin.secret_file.clone().filter(|_| !self.admin.listen.is_empty()),
+            self.admin.secret_file.clone().filter(|_| !self.admin.listen.is_empty() || self.status.has_console),
             self.status.token_file.clone(),
             self.cluster.as_ref().and_then(|cluster| cluster.secret_file.clone()),
         ];
@@ -160,7 +160,7 @@ impl Settings {
             }
         }
         found.extend(self.status.warnings(given, &self.http_listen));
-        found.extend(self.admin.warnings(given));
+        found.extend(self.admin.warnings(given, self.status.has_console));
         found.extend(self.memory.warnings(crate::driver::memory::allowed()));
         [found, given.warnings.clone()].concat()
     }

@@ -1,4 +1,4 @@
-//! The settings of the page `/status`.
+//! The settings of `/status` and the console.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,10 @@ use super::sources::Given;
 use super::values::Address;
 
 pub struct StatusSettings {
-    /// The page shows keys, so a server in memory mode has it only on request.
+    /// `/status` shows keys, so a server in memory mode has it only on request.
     pub is_on: bool,
+    /// The console needs a request in every mode. Releases without a console refuse the settings that ask for it.
+    pub has_console: bool,
     /// The names in lower case that a request may use, apart from those that are always accepted.
     pub hosts: Vec<String>,
     pub token_file: Option<PathBuf>,
@@ -26,8 +28,10 @@ impl StatusSettings {
             secrets::read_token(path)
                 .map_err(|why| format!("{called} must be a file with {holds} (got {path:?}: {why})"))
         };
+        let is_asked = given.has("http-host") || given.has("http-token-file");
         Ok(StatusSettings {
-            is_on: ["data-dir", "http-host", "http-token-file"].into_iter().any(|name| given.has(name)),
+            is_on: is_asked || given.has("data-dir"),
+            has_console: is_asked && !super::http_listen(given)?.is_empty(),
             hosts: if given.has("http-host") { given.host_names()? } else { Vec::new() },
             token: token_file.as_ref().map(read).transpose()?,
             token_file,

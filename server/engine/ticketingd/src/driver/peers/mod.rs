@@ -76,6 +76,8 @@ pub struct Peers {
     pub snapshots: Vec<(Message, File)>,
     /// Set if entries for a peer couldn't be read.
     pub unreadable: Option<Unreadable>,
+    /// The address of this node's console, or nothing.
+    pub own_console: String,
     slot: u8,
     slots: u8,
     run: u64,
@@ -134,6 +136,7 @@ impl Peers {
         let mut peers = Peers {
             snapshots: Vec::new(),
             unreadable: None,
+            own_console: String::new(),
             slot: settings.slot,
             slots: settings.peers.len() as u8,
             run: u64::from_be_bytes(random()),

@@ -85,7 +85,9 @@ impl Peers {
 
     fn handshake(&self, node: &Node, channel: u8, pair: u64, wanted_slot: u8) -> Handshake {
         let opening = Opening { channel, pair, nonce: random() };
-        Handshake::new(opening, card(node, self.run, wanted_slot), self.secrets.clone())
+        let mut card = card(node, self.run, wanted_slot);
+        card.console_address = self.own_console.clone().into();
+        Handshake::new(opening, card, self.secrets.clone())
     }
 
     fn open(&mut self, mut channel: Channel) {

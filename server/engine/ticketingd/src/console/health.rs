@@ -1,0 +1,60 @@
+//! Sums up the health of the server or its cluster, in the words of the reference's `web/health.py`.
+
+use std::collections::BTreeSet;
+
+use ticketing_node::cluster::status::{ClusterStatus, Kind};
+use ticketing_table::table::MS;
+
+use crate::admin::calls::Host;
+use crate::banner::joined;
+use crate::driver::core::Core;
+use crate::status::pause_text;
+
+const LAG_MAX_NS: u64 = 100 * MS;
+
+/// Return `good`, `warning` or `bad`, and the text at the top of the console.
+pub fn health(host: &Host<impl Core>) -> (&'static str, String) {
+    let (driver, pause) = (host.core.node(), host.core.pause(host.now));
+    if host.core.view().is_draining || driver.is_some_and(|driver| driver.is_leaving) {
+        return ("warning", "This server is shutting down.".into());
+    }
+    if let Some(reason) = host.core.not_ready(host.now) {
+        return ("bad", format!("This server doesn't serve clients: {reason}."));
+    }
+    if pause.left_ns > 0 {
+        return ("bad", pause_text(&pause));
+    }
+    let (mut level, mut text) = match driver.filter(|driver| !driver.node.settings.is_durable_alone) {
+        Some(driver) => cluster(&ClusterStatus::of(&driver.node)),
+        None => ("good", "The server is up and serves clients.".into()),
+    };
+    if let Some(took_ns) = driver.and_then(|driver| driver.slow_sync_ns(host.now)) {
+        level = "warning";
+        text += &format!(" This server's disk is slow: a write took {:.1} s.", took_ns as f64 / 1e9);
+    }
+    if host.loop_lag_ns > LAG_MAX_NS {
+        level = "warning";
+        text += &format!(" This server was up to {:.1} s late: it lacks CPU.", host.loop_lag_ns as f64 / 1e9);
+    }
+    (level, text)
+}
+
+fn cluster(status: &ClusterStatus) -> (&'static str, String) {
+    let Some(leader) = status.leader_slot else { return ("bad", "No leader is known, so no client is served.".into()) };
+    let members = || status.members.iter();
+    let up = members().filter(|it| it.is_up && it.kind == Kind::Voter).count();
+    let slots = BTreeSet::from_iter(members().map(|it| it.slot)).len();
+    let (level, text) = if up == slots {
+        ("good", format!("All {up} nodes are up, and node {leader} leads."))
+    } else {
+        let down = match &Vec::from_iter(members().filter(|it| !it.is_up).map(|it| it.slot))[..] {
+            [slot] => format!("Node {slot} isn't"),
+            slots => format!("Nodes {} aren't", joined(slots, " and ")),
+        };
+        ("warning", format!("{up} of {slots} nodes are up, and node {leader} leads. {down} connected."))
+    };
+    match joined(members().filter(|it| it.blocks_upgrade).map(|it| format!("node {}", it.slot)), " and ") {
+        old if old.is_empty() => (level, text),
+        old => ("warning", format!("{text} The upgrade waits for {old}.")),
+    }
+}

@@ -1,0 +1,118 @@
+//! Records recent activity for the console's charts, as the reference's `web/history.py` does.
+
+use std::cell::OnceCell;
+use std::collections::VecDeque;
+
+use ticketing_node::SECOND;
+use ticketing_table::counts::BOUNDS_NS;
+use ticketing_table::table::Table;
+
+use crate::json::{list, object, or_null};
+
+pub const INTERVAL_NS: u64 = 5 * SECOND;
+/// Enough for 15 minutes.
+const SAMPLES_MAX: usize = 181;
+/// The wait times cover a minute, because a shorter window would make the charts noisy.
+const WAIT_SAMPLES: usize = 12;
+
+struct Sample {
+    time_ns: u64,
+    requests: u64,
+    grants: u64,
+    tickets: usize,
+    waiters: usize,
+    /// The histogram of how long the granted requests waited.
+    waits: [u64; BOUNDS_NS.len() + 1],
+}
+
+#[derive(Default)]
+pub struct History {
+    samples: VecDeque<Sample>,
+    json: OnceCell<String>,
+}
+
+impl History {
+    /// Call this every `INTERVAL_NS`.
+    pub fn add(&mut self, table: &Table, now: u64) {
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(Sample {
+            time_ns: now,
+            requests: table.counts.results.as_flattened().iter().sum(),
+            grants: table.last_token + 1 - table.first_token,
+            tickets: table.tickets.len(),
+            waiters: table.waiters.len(),
+            waits: table.counts.waits[0].counts,
+        });
+        self.json.take();
+    }
+
+    /// Return one list per series, oldest first. A value is null if nobody waited, or if the counters were reset.
+    pub fn json(&self) -> &str {
+        let series = |value: &dyn Fn(usize) -> Option<f64>| list((1..self.samples.len()).map(value).map(or_null));
+        self.json.get_or_init(|| {
+            object([
+                ("interval_s", (INTERVAL_NS / SECOND).to_string()),
+                ("requests_per_s", series(&|at| self.rate(at, |it| it.requests))),
+                ("grants_per_s", series(&|at| self.rate(at, |it| it.grants))),
+                ("tickets", series(&|at| Some(self.samples[at].tickets as f64))),
+                ("waiters", series(&|at| Some(self.samples[at].waiters as f64))),
+                ("wait_p50_s", series(&|at| self.wait(at, 0.5))),
+                ("wait_p99_s", series(&|at| self.wait(at, 0.99))),
+            ])
+        })
+    }
+
+    fn rate(&self, at: usize, counter: fn(&Sample) -> u64) -> Option<f64> {
+        let (before, after) = (&self.samples[at - 1], &self.samples[at]);
+        let count = counter(after).checked_sub(counter(before))?;
+        Some((count as f64 * 1e11 / (after.time_ns - before.time_ns) as f64).round() / 100.0)
+    }
+
+    fn wait(&self, at: usize, share: f64) -> Option<f64> {
+        let pairs = self.samples[at].waits.iter().zip(self.samples[at.saturating_sub(WAIT_SAMPLES)].waits);
+        let counts: Option<Vec<_>> = pairs.map(|(after, before)| after.checked_sub(before)).collect();
+        quantile(&BOUNDS_NS, &counts?, share)
+    }
+}
+
+/// Estimate a histogram's quantile in seconds, up to the highest bound. Return None if it is empty.
+pub fn quantile(bounds_ns: &[u64], counts: &[u64], share: f64) -> Option<f64> {
+    let wanted = share * Some(counts.iter().sum::<u64>()).filter(|&total| total > 0)? as f64;
+    let (mut below, mut lower_ns) = (0.0, 0.0);
+    for (bound_ns, count) in bounds_ns.iter().zip(counts).map(|(&bound, &count)| (bound as f64, count as f64)) {
+        if count > 0.0 && below + count >= wanted {
+            return Some(((lower_ns + (bound_ns - lower_ns) * (wanted - below) / count) / 1e3).round() / 1e6);
+        }
+        (below, lower_ns) = (below + count, bound_ns);
+    }
+    Some(lower_ns / 1e9)
+}
+
+#[cfg(test)]
+mod tests {
+    use ticketing_table::table::Limits;
+
+    use super::*;
+
+    #[test]
+    fn rates_and_waits_come_from_the_differences_and_a_reset_leaves_a_gap() {
+        let (mut history, mut table) = (History::default(), Table::new(0, Limits([0; 9])));
+        for (at, (requests, slow_waits)) in (0..).zip([(100, 5), (151, 5), (151, 15), (1, 1)]) {
+            (table.counts.results[0][0], table.counts.waits[0].counts[10]) = (requests, slow_waits);
+            history.add(&table, at * INTERVAL_NS);
+            assert!(history.json().contains("\"tickets\": []") == (at == 0));
+        }
+        for series in ["\"requests_per_s\": [10.2, 0, null]", "p50_s\": [null, 1.75, null]", "[null, 2.485, null]"] {
+            assert!(history.json().contains(series), "{}", history.json());
+        }
+        (4..1000).for_each(|at| history.add(&table, at * INTERVAL_NS));
+        assert_eq!((history.samples.len() as u64 - 1) * INTERVAL_NS, 15 * 60 * SECOND);
+    }
+
+    #[test]
+    fn a_quantile_ends_at_the_highest_bound() {
+        assert_eq!(quantile(&[SECOND, 2 * SECOND], &[1, 1, 2], 0.99), Some(2.0));
+    }
+}

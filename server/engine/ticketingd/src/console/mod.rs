@@ -1,0 +1,11 @@
+//! The console, with the files, data and actions of the reference's `web` package.
+//!
+//! Nothing here does I/O. `http` decides who may ask, and `driver::console` steps the queries and actions.
+
+pub mod actions;
+pub mod assets;
+mod health;
+pub mod history;
+mod parameters;
+pub mod queries;
+mod search;

@@ -1,0 +1,194 @@
+//! Answers the console's queries, with the fields of the reference's `web/queries.py`.
+
+use ticketing_node::dispatcher::Mode;
+use ticketing_node::fields::hex;
+use ticketing_table::constants_gen::KEY_BYTES_MAX;
+use ticketing_table::table::MS;
+
+use super::health::health;
+use super::history::{quantile, History};
+use super::parameters::{from_hex, unescaped, Parameters};
+use super::search::{queue_of, Ranked, Search};
+use crate::admin::answers;
+use crate::admin::calls::Host;
+use crate::admin::messages_gen::Waiter;
+use crate::admin::walk::{scan, Page, Walk};
+use crate::driver::core::Core;
+use crate::json::{list, object, or_null, text, Fields};
+use crate::status;
+
+const WAITERS_PER_PAGE: u32 = 100;
+const HOLDERS_PER_PAGE: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum View {
+    Overview,
+    Keys,
+    Key,
+}
+
+#[derive(Clone, PartialEq)]
+pub enum Query {
+    Overview,
+    Keys { text: Vec<u8>, client: String, after: Option<Ranked> },
+    Key { key: Vec<u8>, after: u64, holders_after: u64 },
+}
+
+impl Query {
+    /// An error says which parameter is wrong.
+    pub fn parse(view: View, query: &str) -> Result<Self, String> {
+        let given = Parameters(query);
+        let cursor = |name| given.number(name).map(|it: Option<i128>| it.unwrap_or(0).clamp(0, u64::MAX.into()) as u64);
+        Ok(match view {
+            View::Overview => Query::Overview,
+            View::Keys => Query::Keys {
+                text: unescaped(given.text("text").trim()),
+                client: given.text("client").trim().into(),
+                after: rank(&given.text("after"))?,
+            },
+            View::Key => {
+                let key = unescaped(&given.text("key"));
+                if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+                    return Err(format!("a key has 1 to {KEY_BYTES_MAX} bytes (got {})", key.len()));
+                }
+                Query::Key { key, after: cursor("after")?, holders_after: cursor("holders_after")? }
+            }
+        })
+    }
+}
+
+fn rank(after: &str) -> Result<Option<Ranked>, String> {
+    let parsed = |(waiters, key): (&str, _)| Some((waiters.parse::<i64>().ok()?.checked_neg()?, from_hex(key)?));
+    match after.split_once(':').and_then(parsed) {
+        None if !after.is_empty() => Err(format!("after must come from the previous page of keys (got {after:?})")),
+        found => Ok(found),
+    }
+}
+
+/// A query that has begun.
+pub enum Running {
+    Overview {
+        cursor: u32,
+        longest_queue: usize,
+    },
+    /// `cursor` is for the scan of the connections, which comes first.
+    Keys {
+        client: String,
+        cursor: Option<u32>,
+        search: Search,
+    },
+    Key {
+        key: Vec<u8>,
+        holders_after: u64,
+        waiters: Walk<Waiter>,
+    },
+}
+
+impl Running {
+    pub fn new(query: Query, core: &impl Core) -> Self {
+        match query {
+            Query::Overview => Running::Overview { cursor: 0, longest_queue: 0 },
+            Query::Keys { text, client, after } => {
+                Running::Keys { cursor: (!client.is_empty()).then_some(0), client, search: Search::new(text, after) }
+            }
+            Query::Key { key, after, holders_after } => {
+                let newest = core.view().table().next_join.saturating_sub(1);
+                Running::Key { waiters: Walk::new(key.clone(), after, newest, WAITERS_PER_PAGE), key, holders_after }
+            }
+        }
+    }
+
+    /// Do a bounded amount of work, and return the answer once it is complete.
+    pub fn step(&mut self, host: &Host<impl Core>, history: &History, actions_off: &str) -> Option<Fields> {
+        let (core, table) = (&*host.core, host.core.view().table());
+        match self {
+            Running::Overview { cursor, longest_queue } => {
+                let next = scan(&table.queues, *cursor, |_, queue| *longest_queue = queue.len().max(*longest_queue));
+                *cursor = next.unwrap_or(0);
+                next.is_none().then(|| overview(host, *longest_queue, history, actions_off))
+            }
+            Running::Keys { client, cursor, search } => {
+                let Some(begin) = *cursor else { return search.step(table).then(|| keys(host, search)) };
+                *cursor = scan(&core.view().connections, begin, |_, connection| {
+                    let Some(identity) = &connection.identity else { return };
+                    let name = identity.label.rsplit_once(';').map_or(&*identity.label, |(name, _)| name);
+                    if name.contains(&**client) && answers::connection_of(core, identity.client).is_some() {
+                        search.clients.insert(identity.client);
+                    }
+                });
+                None
+            }
+            Running::Key { key, holders_after, waiters } => {
+                let queue = waiters.waiters(table, |number| answers::waiter(core, number, host.now))?;
+                Some(one_key(host, key, queue, *holders_after))
+            }
+        }
+    }
+}
+
+fn overview(host: &Host<impl Core>, longest_queue: usize, history: &History, actions_off: &str) -> Fields {
+    let (core, table, (level, sentence)) = (&*host.core, host.core.view().table(), health(host));
+    let oldest = table.waiters.get(table.line.first).map(|_| answers::waiter(core, table.line.first, host.now));
+    let syncs = core.node().map(|driver| &driver.counts.fsyncs);
+    let mut fields = status::summary(core, longest_queue, host.uptime_ns, host.loop_lag_ns, host.now);
+    fields.extend([
+        ("health", object([("level", text(level)), ("text", text(&sentence))])),
+        ("knows_clients", status::knows_clients(core).to_string()),
+        ("actions_off", text(actions_off)),
+        ("oldest_waiter", or_null(oldest.as_ref().map(status::waiter))),
+        ("sync_p99_s", or_null(syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)))),
+        ("history", history.json().into()),
+    ]);
+    fields
+}
+
+fn keys(host: &Host<impl Core>, search: &mut Search) -> Fields {
+    let (table, (mut keys, after)) = (host.core.view().table(), search.take_page());
+    keys.retain(|key| table.keys.get(table.keys.find(key)).is_some());
+    vec![
+        ("keys", list(keys.iter().map(|key| object(row(host, key))))),
+        ("exact", keys.contains(&search.text).to_string()),
+        ("matching", search.matching.to_string()),
+        ("passed", search.passed.to_string()),
+        ("after", or_null(after.map(|(rank, key)| text(&format!("{}:{}", -rank, hex(&key)))))),
+    ]
+}
+
+fn one_key(host: &Host<impl Core>, key: &[u8], (queue, after): Page<Waiter>, holders_after: u64) -> Fields {
+    let table = host.core.view().table();
+    let (_, mut rest) = table.holders_of(table.keys.find(key), holders_after);
+    let holders = Vec::from_iter(rest.by_ref().take(HOLDERS_PER_PAGE));
+    let last_token = rest.next().and(holders.last()).map(|&number| table.tickets[number].token);
+    let mut fields = row(host, key);
+    fields.extend([
+        ("queue", list(queue.iter().map(status::waiter))),
+        ("after", or_null(after)),
+        ("holders", list(holders.into_iter().map(|number| ticket(host, number)))),
+        ("holders_after", or_null(last_token.map(|token| text(&token.to_string())))),
+    ]);
+    fields
+}
+
+fn row(host: &Host<impl Core>, key: &[u8]) -> Fields {
+    let (table, now) = (host.core.view().table(), host.core.view().mode.table_time(host.now));
+    let slot = table.keys.find(key);
+    let ((holder_count, mut holders), queue) = (table.holders_of(slot, 0), queue_of(table, slot));
+    let oldest = holders.next();
+    let limit = oldest.map(|number| table.holders_with(number).map_or(1, |holders| holders.limit().into()));
+    let [limit, shared] = status::limit_fields(limit);
+    let first = queue.and_then(|queue| table.waiters.get(queue.first()));
+    vec![
+        ("key", status::escaped(key)),
+        ("ticket", or_null(oldest.map(|number| ticket(host, number)))),
+        ("holder_count", holder_count.to_string()),
+        limit,
+        shared,
+        ("waiters", queue.map_or(0, |queue| queue.len()).to_string()),
+        ("waiters_detached", queue.map_or(0, |queue| queue.detached).to_string()),
+        ("waited_s", or_null(first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)))),
+    ]
+}
+
+fn ticket(host: &Host<impl Core>, number: u32) -> String {
+    status::ticket(&answers::ticket(host.core, number, host.now), status::knows_clients(host.core))
+}
