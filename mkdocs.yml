@@ -68,19 +68,21 @@ validation:
 not_in_nav: |
   /files/
   /docs/README.md
+  /docs/deploying.md
+  /docs/operating.md
   /clients/*/CHANGELOG.md
 
 nav:
-  - Start: README.md
-  - How it works:
+  - Home: README.md
+  - Start:
+      - docs/install.md
       - docs/how-it-works.md
-      - docs/fencing.md
       - docs/comparison.md
-      - bench/README.md
-  - Libraries:
+  - Use:
       - docs/libraries.md
-      - docs/recipes.md
+      - docs/fencing.md
       - docs/shell.md
+      - docs/recipes.md
       - docs/api.md
       - Languages:
           - Python: clients/python/README.md
@@ -104,40 +106,44 @@ nav:
           - node-cron: docs/frameworks/node-cron.md
           - NestJS: docs/frameworks/nestjs.md
           - clients/csharp/aspnetcore/README.md
-  - Deploy:
-      - docs/deploy.md
-      - Install the server: server/README.md
-      - ticketingd: server/engine/ticketingd/README.md
-      - docs/operating.md
+  - Run:
+      - docs/server.md
       - docs/cluster.md
-      - A cluster with TLS: docs/deploying.md
       - docs/kubernetes.md
-  - Operate:
-      - docs/operate/monitoring.md
-      - docs/operate/troubleshooting.md
-      - docs/operate/console.md
-      - docs/operate/admin.md
-      - docs/operate/secrets.md
-      - docs/operate/tls.md
-      - docs/operate/upgrade.md
-      - docs/operate/move.md
-      - docs/operate/nodes.md
-      - docs/operate/grow.md
-      - docs/operate/backup.md
-      - Reference:
-          - docs/settings.md
-          - spec/metrics.md
-          - SECURITY.md
-          - CHANGELOG.md
-  - Protocol:
-      - Version 5: spec/PROTOCOL.md
-      - spec/version-3.md
-      - Stored and peer formats: spec/FORMATS.md
-      - The machine-readable spec: spec/README.md
-      - Test vectors: spec/vectors/README.md
-      - docs/write-a-client.md
-      - clients/README.md
-      - Conformance:
+      - docs/deploy.md
+      - docs/checklist.md
+  - Maintain:
+      - Secrets and TLS:
+          - docs/operate/secrets.md
+          - docs/operate/tls.md
+      - Nodes and their data:
+          - docs/operate/backup.md
+          - docs/operate/upgrade.md
+          - docs/operate/nodes.md
+          - docs/operate/grow.md
+          - docs/operate/move.md
+      - Day to day:
+          - docs/operate/monitoring.md
+          - docs/operate/admin.md
+          - docs/operate/console.md
+          - docs/operate/troubleshooting.md
+  - Look up:
+      - docs/settings.md
+      - docs/ports.md
+      - spec/metrics.md
+      - docs/logs.md
+      - bench/README.md
+      - SECURITY.md
+      - CHANGELOG.md
+      - Protocol:
+          - Version 5: spec/PROTOCOL.md
+          - spec/version-3.md
+          - Stored and peer formats: spec/FORMATS.md
+          - The machine-readable spec: spec/README.md
+          - Test vectors: spec/vectors/README.md
+      - Clients and conformance:
+          - docs/write-a-client.md
+          - clients/README.md
           - The harness: conformance/README.md
           - conformance/ADAPTER.md
           - conformance/CASES.md
@@ -148,6 +154,8 @@ nav:
       - Internals:
           - docs/internals/README.md
           - docs/internals/reasons.md
+          - server/README.md
+          - server/engine/ticketingd/README.md
           - The compiled table: server/engine/README.md
           - server/sim/README.md
           - Client benchmarks: bench/clients/README.md

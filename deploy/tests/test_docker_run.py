@@ -1,4 +1,4 @@
-"""Runs the server that the `docker run` command on the server's page would start."""
+"""Runs the server that the `docker run` command on the page Install would start."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 
 import ticketing.sync
 from containers import (
+    DAEMON,
     DEPLOY,
     Container,
     image_command,
@@ -17,18 +18,19 @@ from containers import (
 
 
 def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
-    page = (DEPLOY.parent / "server/README.md").read_text("utf-8").replace("\\\n", "")
+    page = (DEPLOY.parent / "docs/install.md").read_text("utf-8").replace("\\\n", "")
     (command,) = re.findall(r"(?m)^docker run .*", page)
-    assert f"--tag {command.split()[-1]} " in page
+    assert f"Dockerfile.{DAEMON} --tag {command.split()[-1]} " in page
     (volume,) = re.findall(r"--volume \w+:(\S+)", command)
     secret = "0123456789abcdef" * 4
     given = {name: value or secret for name, value in re.findall(r"--env (\w+)=?(\S*)", command)}
+    assert given["TICKETING_RESTART_GRACE"] == "30s"
     (address,) = loopback_addresses(1)
     container = Container(
         "ticketing",
         address,
-        image_command(),
-        image_environment() | given,
+        image_command(DAEMON),
+        image_environment(DAEMON) | given | {"TICKETING_RESTART_GRACE": "1s"},
         {volume: str(tmp_path)},
         tmp_path / "log",
     )

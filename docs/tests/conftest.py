@@ -33,9 +33,7 @@ def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
         pytest.skip("machines with their own network and /etc need root")
     if missing := [program for program in PROGRAMS if shutil.which(program) is None]:
         pytest.skip(f"these programs are missing: {', '.join(missing)}")
-    needs_daemon = request.param == DAEMON or "daemon" in request.fixturenames
-    daemon = request.getfixturevalue("daemon") if needs_daemon else None
-    with closing(Site(tmp_path, request.param, daemon)) as made:
+    with closing(Site(tmp_path, request.param, request.getfixturevalue("daemon"))) as made:
         yield made
 
 

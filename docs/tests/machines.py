@@ -1,4 +1,4 @@
-"""Builds the machines of docs/deploying.md from namespaces, so that commands run as written.
+"""Builds the machines of docs/cluster.md from namespaces, so that commands run as written.
 
 Each machine has its own network, processes, `/etc` and `/var/lib`. `bin/systemctl` stands in for
 systemd. Clients run on one more machine, the office.
@@ -44,8 +44,11 @@ def eventually(holds: Callable[[], object], what: str) -> None:
 
 
 def _setup_blocks() -> list[str]:
-    section = (ROOT / "docs/deploying.md").read_text().partition("## On three machines")[2]
-    return re.findall(r"^```sh\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
+    """Return the commands that make the secrets, install the service, and start it."""
+    page = (ROOT / "docs/cluster.md").read_text()
+    secrets, files, service, _ = re.findall(r"^```sh\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    install, _, start = service.strip().rpartition("\n")
+    return [secrets, files + install, start]
 
 
 class Machine:
@@ -163,27 +166,28 @@ class Machine:
 class Site:
     """The servers' machines, and the office."""
 
-    def __init__(self, folder: Path, program: str, daemon: Path | None) -> None:
-        """The machines run `program`. If `daemon` is given, they have that build of ticketingd."""
+    def __init__(self, folder: Path, program: str, daemon: Path) -> None:
+        """The machines run `program`, and have the build `daemon` of ticketingd."""
         self.folder, self.program = folder, program
-        self._path = f"{_PATH}:{daemon.parent}" if daemon else _PATH
+        self._path = f"{_PATH}:{daemon.parent}"
         self.machines: list[Machine] = []
         self.office = Machine(folder / "office", "192.0.2.100")
         self.office.run(f"""
             ip link add switch type bridge; ip link set switch up
             ip address add {self.office.address}/24 dev switch
         """)
+        self.office.variables["PATH"] = self._path
         self.office.run(_setup_blocks()[0])
         self.office.variables |= {"TICKETING_SECRET_FILE": "secret", "TICKETING_CA_FILE": "ca.pem"}
-        self.office.run("cp certs/ca.pem .")
+        self.office.run("cp secrets/secret secrets/ca.pem .")
         self._keys = 0
 
     def close(self) -> None:
         for machine in (*self.machines, self.office):
             machine.close()
 
-    def add(self, slot: int) -> Machine:
-        """Set up one more machine as the page says, except for installing the packages."""
+    def connect(self) -> Machine:
+        """Add a machine that is as docs/install.md leaves it."""
         name = NAMES[len(self.machines)]
         machine = Machine(self.folder / name, f"192.0.2.{len(self.machines) + 1}", self.program)
         machine.variables["PATH"] = self._path
@@ -195,14 +199,19 @@ class Site:
             ["nsenter", f"-t{self.office.init.pid}", "--net", *cable.split()], check=True
         )
         machine.run(f"ip address add {machine.address}/24 dev eth0; ip link set eth0 up")
-        shutil.copytree(self.office.home, machine.home, dirs_exist_ok=True)
-        (machine.home / "certs/ca.key").unlink()
+        machine.run("mkdir -p /etc/systemd/system")
         (machine.home / "ticketing").symlink_to(ROOT)
-        install = _setup_blocks()[1]
-        machine.run("mkdir -p /etc/systemd/system\n" + install[install.index("useradd") :])
+        self.publish_names()
+        return machine
+
+    def add(self, slot: int) -> Machine:
+        """Set up one more node as the page says, with the office's current certificates."""
+        machine = self.connect()
+        shutil.copytree(self.office.home, machine.home, dirs_exist_ok=True)
+        machine.run("rm certs/ca.key; cp certs/ca.pem certs/server.pem certs/server.key secrets")
+        machine.run(_setup_blocks()[1])
         machine.set(slot=str(slot))
         machine.install()
-        self.publish_names()
         return machine
 
     def publish_names(self, **moved: Machine) -> None:

@@ -1,4 +1,4 @@
-"""Takes the commands from the pages in docs/operate, and notices what a test leaves out.
+"""Takes the commands from the operators' pages, and notices what a test leaves out.
 
 A test says with `follows` which sections it is responsible for. It must run each of their code
 blocks, and must come across everything that they set in `code font`: in a block that it has run,
@@ -12,7 +12,7 @@ import functools
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -21,12 +21,14 @@ from ticketing_server.settings.table import SETTINGS
 
 from tools.environments import ROOT
 
-FOLDER = ROOT / "docs/operate"
+PAGES = (
+    *(ROOT / "docs" / name for name in ("server.md", "cluster.md", "ports.md", "logs.md")),
+    *sorted(ROOT.glob("docs/operate/*.md")),
+)
 FOLLOWED: set[str] = set()
 """The sections that have a test, as `page.md#anchor`. A page's first section is just `page.md`."""
 _MOVES = "it starts with ticketing-server, and moves to ticketingd itself"
 NOT_WITH_DAEMON = {
-    "test_the_console_ends_a_ticket": "ticketingd has no console",
     "test_a_durable_server_keeps_its_tickets_in_both_directions": _MOVES,
     "test_a_cluster_keeps_its_tickets_in_both_directions": _MOVES,
     "test_the_checks_find_what_ticketingd_lacks": _MOVES,
@@ -38,11 +40,11 @@ _BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 _PLACEHOLDER = re.compile(r"[A-Z]+")
 
 
-def sections(folder: Path = FOLDER) -> dict[str, str]:
+def sections(pages: Sequence[Path] = PAGES) -> dict[str, str]:
     """Return the text of every section."""
     found = {}
-    for page in sorted(folder.rglob("*.md")):
-        name = path = str(page.relative_to(folder))
+    for page in pages:
+        name = path = page.name
         found[name], is_code = "", False
         for line in page.read_text().splitlines(keepends=True):
             is_code ^= line.lstrip().startswith("```")
@@ -70,8 +72,8 @@ def _has(text: str, words: str) -> bool:
 class Reader:
     """Follows the pages, and remembers what it has run and seen."""
 
-    def __init__(self, folder: Path = FOLDER) -> None:
-        self.sections = sections(folder)
+    def __init__(self, pages: Sequence[Path] = PAGES) -> None:
+        self.sections = sections(pages)
         self._used: set[str] = set()
         self._seen: list[str] = []
 

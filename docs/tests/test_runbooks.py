@@ -1,4 +1,4 @@
-"""Tests that every part of docs/operate has a test, and that omissions are noticed."""
+"""Tests that every part of the runbooks has a test, and that omissions are noticed."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_the_tests_that_leave_out_ticketingd_exist() -> None:
 
 def test_a_block_that_is_not_run_and_a_field_that_is_not_shown_are_noticed(tmp_path: Path) -> None:
     (tmp_path / "new.md").write_text(PAGE)
-    reader = Reader(tmp_path)
+    reader = Reader([tmp_path / "new.md"])
     assert list(reader.sections) == ["new.md", "new.md#its-a-step"]
     (block,) = reader.omissions("new.md")
     reader.use(block)

@@ -9,7 +9,7 @@ from machines import Machine, Site, eventually
 from runbooks import Reader, follows
 from test_runbooks_recovery import RESTORE, choose
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("daemon")]
+pytestmark = pytest.mark.slow
 THERE, BACK = "move.md#move-to-ticketingd", "move.md#move-back"
 VERSION_3, TOOLS = "move.md#clients-of-protocol-version-3", "move.md#tools"
 CERTIFICATES, LIMITS = "move.md#settings-and-certificates", "move.md#limits"
@@ -138,10 +138,14 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     assert a.run("cat /var/lib/service/pid") == started
     # The first test restarts a single server.
     reader.use(reader.blocks(THERE)[1])
+    # deploy/tests swaps the images.
+    reader.saw(a.run("cat ticketing/deploy/Dockerfile"))
     reader.admin(a, "status")
 
 
-@follows("move.md#check-first", VERSION_3, TOOLS, CERTIFICATES)
+@follows(
+    "move.md#check-first", VERSION_3, TOOLS, CERTIFICATES, "ports.md#clients-of-protocol-version-3"
+)
 def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> None:
     a, b, _ = machines = [site.add(slot) for slot in range(3)]
     a.set(listen_v3="0.0.0.0:5226")
@@ -190,7 +194,7 @@ def test_each_server_starts_from_the_backup_of_the_other(server: Machine, reader
         assert token_of(acquire(server, f"after-{key}")) > token
 
 
-@follows("admin.md#access")
+@follows("admin.md#access", "ports.md#the-admin-port")
 def test_the_admin_port_of_each_server_admits_its_clients(server: Machine, reader: Reader) -> None:
     def administer() -> None:
         reader.admin(server, "status")

@@ -223,6 +223,7 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     assert site.take() > token
     reader.run(start, b, c)
     reader.get(c, "/readyz")
+    assert "fingerprint" in reader.admin(a, "status")
     a.crash()
     site.expect_job()
     assert site.is_refused("held")

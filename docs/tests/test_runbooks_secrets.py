@@ -132,7 +132,7 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     (secrets,) = map(reader.use, reader.blocks("secrets.md#secret-files"))
     (access,) = map(reader.use, reader.blocks("secrets.md#keys-per-team"))
-    unnamed = office.run(reader.saw("ticketing-server secret"))
+    unnamed = office.run(reader.saw("ticketingd secret"))
     (server.folder / "etc/ticketing/secret").write_text(f"{secrets}{unnamed}")
     (server.folder / "etc/ticketing/access").write_text(access)
     server.set(access_file="/etc/ticketing/access")
@@ -209,17 +209,6 @@ def test_a_node_that_presents_a_new_authority_too_early_is_cut_off(
     # The old and the new authority have the same name.
     cause = "is not in --peer-tls-ca" if site.program == DAEMON else "the certificate was rejected"
     eventually(lambda: any(cause in each.log for each in machines), "a log names the cause")
-
-
-@follows("tls.md")
-def test_the_first_command_makes_the_certificates_of_these_machines(
-    site: Site, reader: Reader
-) -> None:
-    site.office.run("rm -r certs")
-    reader.run(*reader.blocks("tls.md"), site.office)
-    site.office.run("cp certs/ca.pem .")
-    site.single()
-    site.take()
 
 
 @follows(LOCKING_OUT)

@@ -24,7 +24,7 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     site.office.run("ticketing acquire held > next 2> /dev/null &")
     leader = site.leader()
     eventually(lambda: leader.status()["waiters"], "a client waits")
-    assert "leader" in reader.admin(leader, "status")
+    assert "leader" in reader.run(*reader.blocks("admin.md"), leader)
     assert str(token) in reader.admin(leader, "tickets --key held --limit 1 --after 1")
     assert str(token) in reader.admin(leader, r"tickets --key 'hel\x64'")
     reader.understands(r"\xNN")
@@ -45,21 +45,25 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     eventually(lambda: site.leader() is machines[slot], "the other node leads")
     status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketing-admin status"
     reader.run(f"TICKETING_ADMIN_ADDRESS=127.0.0.1:5229 {status}", leader)
-    # test_runbooks_daemon.py administers the other server.
-    reader.understands("ticketingd")
     reader.admin(leader, "drain")
     assert leader.exit_code() == 0
     leader.admin("status", code=3)
     reader.admin(leader, "--help")
-    # tools/tests/test_quickstarts.py installs the server with this command from deploying.md.
-    reader.saw((ROOT / "docs/deploying.md").read_text().replace("./ticketing/", "./"))
 
 
 @follows("console.md", "console.md#actions")
 def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
     machine = site.add(0)
+    machine.run("systemctl start ticketing")
+    # These machines have no SSH server, so the test opens the far end of the tunnel.
+    (tunnel,) = map(reader.use, reader.blocks("console.md"))
+    assert f"-L 5228:127.0.0.1:5228 {machine.host}" in tunnel
+    assert "<html" in machine.get("/")
+    assert json.loads(machine.get("/console/overview"))
+    reader.saw(machine.run("cat /etc/ticketing/environment; systemctl stop ticketing"))
+
     (start,) = reader.blocks("console.md#actions")
-    machine.run(f"( {reader.use(start)}) > log 2>&1 &")
+    machine.run(f"( {reader.use(start).replace(DAEMON, site.program)}) > log 2>&1 &")
     machine.wait_until_ready()
     token = machine.run("ticketing acquire --lease 1h held").partition(":")[0]
     assert "<html" in machine.get("/")
@@ -80,7 +84,7 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
         assert label in console
 
 
-@follows("monitoring.md", "monitoring.md#http-pages", "monitoring.md#logs")
+@follows("monitoring.md", "ports.md#http-pages", "logs.md")
 def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     site.take("'a \"b\\'", "--shared")
@@ -113,10 +117,11 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
         server.set(**setting)
         server.run("systemctl restart ticketing")
         assert server.status()["tickets"] == 0
+        assert "<html" in server.get("/")
     reader.understands(DAEMON)
 
 
-@follows("monitoring.md#warnings-about-safety")
+@follows("logs.md#warnings-about-safety")
 def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> None:
     machines = [site.add(slot) for slot in range(3)]
     machines[2].run(f"cc -shared -fPIC -o /etc/clock.so '{SHIFTED_CLOCK}'")

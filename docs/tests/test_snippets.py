@@ -45,29 +45,10 @@ def test_commands_and_yaml_are_well_formed(page: str) -> None:
     for block in blocks(page, "sh"):
         script = block.replace("\\\n", "")
         subprocess.run(["bash", "-n"], input=script, text=True, check=True)
-        for line in re.findall(r"^ticketing-server (--.*)$", script, re.MULTILINE):
+        for line in re.findall(r"^ticketing(?:-server|d) (--.*)$", script, re.MULTILINE):
             assert {word for word in shlex.split(line) if word.startswith("--")} <= flags
     for block in blocks(page, "yaml"):
         assert isinstance(yaml.safe_load(block), dict)
-
-
-@pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="a private /etc and network need root")
-def test_the_service_of_the_page_serves(tmp_path: Path) -> None:
-    service, client = blocks("docs/operating.md", "sh")
-    (tmp_path / "service.sh").write_text(f"""
-        mkdir etc; mount -t tmpfs tmpfs etc; cp -a /etc/. etc; mount --bind etc /etc
-        ip link set lo up
-        echo 127.0.0.1 a.example >> /etc/hosts
-        export TICKETING_READY_FILE=ready
-        {service.rstrip()} &
-        trap 'kill $!; wait' EXIT
-        until [ -e ready ]; do kill -0 $!; sleep 0.1; done
-        mkdir client; cp certs/ca.pem /etc/ticketing/secret client; cd client
-        {client}
-        stat -c %G:%a /etc/ticketing/secret
-    """)
-    assert shell("unshare --mount --net bash -e service.sh", tmp_path).endswith("ticketing:640\n")
 
 
 def takes_a_lock(start: str, folder: Path, environment: dict[str, str]) -> bool:
@@ -79,12 +60,16 @@ def takes_a_lock(start: str, folder: Path, environment: dict[str, str]) -> bool:
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("cargo") is None, reason="cargo is not installed")
 def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
-    python, _in_a_container = blocks("server/README.md", "sh")
+    (python,) = blocks("server/README.md", "sh")
     (table,) = blocks("server/engine/README.md", "sh")
-    (daemon,) = blocks("server/engine/ticketingd/README.md", "sh")
+    build, install, _in_a_container = blocks("docs/install.md", "sh")
+    # A folder of the test stands in for those that only root may write to.
+    (system := tmp_path / "system").mkdir()
+    install = install.replace("/usr/local/bin", str(system)).replace("/opt/", f"{system}/opt-")
+    others = "".join(f"{system}/ticketing{name} --help\n" for name in ("", "-admin", "-server"))
+    daemon = f"{build}{install}{others}{system}/ticketingd"
     clone = quickstart.fresh_clone(tmp_path)
-    environment = quickstart.new_user(home := tmp_path / "home")
-    environment["PATH"] = f"{home / '.cargo/bin'}{os.pathsep}{environment['PATH']}"
+    environment = quickstart.new_user(tmp_path / "home")
     compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native"
     for start in (python, compiled, daemon):
         assert takes_a_lock(start, clone, environment)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import re
 import subprocess
 import sys
@@ -171,27 +170,3 @@ def test_the_main_page_serves_with_uv(clone: Path, home: Path) -> None:
     (install,) = re.findall(r"`(uv tool install .*?)`", (clone / "README.md").read_text("utf-8"))
     lock = f"{install}\n~/.local/bin/ticketing run orders/42 -- echo held"
     assert run([commands_of_the_main_page()[2], lock], clone, environment).endswith("held\n")
-
-
-def test_the_page_on_deploying_makes_a_cluster_for_two_languages(clone: Path, home: Path) -> None:
-    if reason := LANGUAGES["javascript"].missing_toolchain():
-        pytest.skip(reason)
-    # Use a random loopback address, because the documented ports may already be in use on
-    # 127.0.0.1.
-    address = f"127.{random.randint(1, 254)}.{random.randint(1, 254)}.1"
-    page = (ROOT_DIR / "docs" / "deploying.md").read_text("utf-8").replace("127.0.0.1", address)
-    quickstart = read_quickstart(page)
-    (script,) = quickstart.terminals
-    # The documented commands leave the nodes running in the background, so kill them when the
-    # script exits.
-    script = f"trap 'kill $(jobs -p); wait' EXIT\n{script}"
-    queue = page.partition("\n## Watch the queue\n")[2].partition("```sh\n")[2].partition("```")[0]
-    fetch = f"import urllib.request as r; print(r.urlopen('http://{address}:5228/metrics').read())"
-    is_shown = f"""python -c "{fetch}" | grep -q 'ticketing_waiters{{state="attached"}} 1'"""
-    again = f"kill %1\n{quickstart.program}"
-    assert "`kill %1`" in page
-    watch = f"until {is_shown}; do sleep 0.2; done\nkill %4 %5\nwait %4 %5 || true\n"
-    steps = [script, queue + watch, again]
-    printed = run(["echo ---\n".join(steps)], clone, new_user(home))
-    for part in (printed.partition("\n---\n")[0], printed.rpartition("\n---\n")[2]):
-        assert matches(quickstart.expected, part), printed

@@ -1,53 +1,46 @@
-"""Tests that the commands in the operator documentation work as written."""
+"""Tests the smallest cluster: three nodes with only the settings that they must have."""
 
 from __future__ import annotations
 
 import json
-import re
-import shlex
 from pathlib import Path
 from urllib.request import urlopen
 
 import ticketing.sync
-from containers import DEPLOY, START_TIMEOUT_S, Container, loopback_addresses, running
+from containers import START_TIMEOUT_S, Container, loopback_addresses, running
 
 BASIC_SERVER = (
     "import sys; sys.modules['grpc'] = None;"
     " from ticketing_server.cli import main; sys.exit(main(sys.argv[1:]))"
 )
-"""Python code that starts a server as if the `admin` extra weren't installed.
-
-The first example in docs/cluster.md must work without that extra.
-"""
+"""Python code that starts a server as if the `admin` extra weren't installed."""
 
 
-def test_the_first_cluster_needs_no_extra_and_survives_its_leader(
+def test_the_smallest_cluster_needs_no_extra_and_survives_its_leader(
     native: Path | None, tmp_path: Path
 ) -> None:
-    page = (DEPLOY.parent / "docs" / "cluster.md").read_text()
-    section = page.partition("\n## Your first cluster")[2].partition("\n## ")[0]
-    variables = dict(re.findall(r"\b(TICKETING_\w+)=(\S+)", section))
-    commands = re.findall(r"^ticketing-server (.*)$", section, re.MULTILINE)
-    assert len(commands) == 3
-    # Use a random loopback address, so that the port numbers in the documentation don't clash with
-    # ports already in use.
+    variables = {
+        "TICKETING_SECRET": "what-clients-know",
+        "TICKETING_CLUSTER_SECRET": "what-only-nodes-know",
+        "TICKETING_CLUSTER": ",".join(f"127.0.0.1:600{n}/127.0.0.1:500{n}" for n in range(3)),
+    }
     (address,) = loopback_addresses(1)
     start = ["ticketingd"] if native else ["python", "-c", BASIC_SERVER]
     nodes = [
         Container(
             name=f"node{slot}",
             address=address,
-            command=[*start, *shlex.split(command)],
+            command=[*start, f"--slot={slot}", f"--data-dir={tmp_path / str(slot)}"],
             program=native,
-            environment=variables,
-            replaced={"127.0.0.1": address, f"node{slot}": str(tmp_path / f"node{slot}")},
+            environment=variables | {"TICKETING_HTTP_LISTEN": f"127.0.0.1:700{slot}"},
+            replaced={"127.0.0.1": address},
             log=tmp_path / f"{slot}.log",
-            http_port=int(re.findall(r"--http-listen [\d.]+:(\d+)", command)[0]),
+            http_port=7000 + slot,
         )
-        for slot, command in enumerate(commands)
+        for slot in range(3)
     ]
     with running(nodes):
-        url = nodes[0].translate(variables["TICKETING_URL"])
+        url = nodes[0].translate("ticketing://127.0.0.1:5000,127.0.0.1:5001,127.0.0.1:5002")
         with (
             ticketing.sync.connect(url, secret=variables["TICKETING_SECRET"]) as client,
             client.acquire("orders/42", lease=3_600) as ticket,

@@ -1,0 +1,168 @@
+"""Follows the pages that set up one server and a cluster, and meets the slips of the first day."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from machines import DAEMON, Machine, Site, eventually
+from runbooks import Reader, follows
+from test_runbooks_recovery import RESTORE, choose
+
+pytestmark = pytest.mark.slow
+START, CHECK = "cluster.md#start-the-nodes", "cluster.md#check-the-cluster"
+UNTRUSTED = "troubleshooting.md#the-authority-is-not-trusted"
+OTHER_NAME = "troubleshooting.md#the-certificate-is-for-another-name"
+OTHER_SECRET = "troubleshooting.md#the-cluster-secrets-differ"
+
+
+def paste(site: Site, reader: Reader, block: str, machine: Machine) -> str:
+    """Paste a block, with the site's server in place of ticketingd, as docs/install.md allows."""
+    return reader.saw(machine.run(reader.use(block).replace(DAEMON, site.program)))
+
+
+def edit(reader: Reader, machine: Machine, **settings: object) -> None:
+    for name, value in settings.items():
+        machine.run(f"sed -i '/^TICKETING_{name.upper()}=/s/=.*/={value}/' ticketing.env")
+    reader.saw(machine.run("cat ticketing.env; ls certs/ca.key || :"))
+
+
+def new_client(site: Site, reader: Reader, source: Machine) -> Machine:
+    """Return a machine that has only the two files that a client needs."""
+    client = site.connect()
+    for name in ("secrets/secret", "secrets/ca.pem"):
+        source.copy(name, client)
+    reader.saw(source.run("ls certs/ca.key"))
+    return client
+
+
+@follows(
+    "server.md", "server.md#start-the-server", "server.md#check-the-server", "server.md#memory"
+)
+def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
+    server = site.connect()
+    make, start = reader.blocks("server.md#start-the-server")
+    paste(site, reader, make, server)
+    edit(reader, server, restart_grace="2s")
+    # A shorter pause stands in for the default lease.
+    reader.understands("30s")
+    paste(site, reader, start, server)
+    assert server.runs_daemon() == (site.program == DAEMON)
+    client = new_client(site, reader, server)
+    printed = reader.run(*reader.blocks("server.md#check-the-server"), client)
+    assert re.search(r"I hold orders/42 with token \d+", printed)
+    assert "took and released" in printed
+    reader.run(*reader.blocks("backup.md#take-a-backup"), server)
+    assert server.status()["tickets"] == 0
+
+    limits = paste(site, reader, *reader.blocks("server.md#memory"), server)
+    assert re.search(r"(?m)^max-held-keys +\d+ +max-memory", limits)
+    server.set(max_held_keys="1")
+    server.run("systemctl restart ticketing")
+    client.profile = reader.blocks("server.md#check-the-server")[0].partition("ticketing run")[0]
+    client.run("ticketing acquire first")
+    client.run("ticketing acquire --no-wait second", code=69)
+    assert re.search(r'result="overloaded"\S* [1-9]', reader.get(server, "/metrics"))
+
+
+@follows(
+    "cluster.md", "cluster.md#make-the-secrets", START, CHECK, "tls.md",
+    "cluster.md#only-the-leader-serves-clients", "cluster.md#distance-between-nodes",
+)  # fmt: skip
+def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: Reader) -> None:
+    a, b, c = machines = [site.connect() for _ in range(3)]
+    paste(site, reader, *reader.blocks("cluster.md#make-the-secrets"), a)
+    a.copy("secrets", b, c)
+    files, start = reader.blocks(START)
+    for slot, machine in enumerate(machines):
+        paste(site, reader, files, machine)
+        edit(reader, machine, slot=slot, restart_grace="2s")
+        paste(site, reader, start, machine)
+        assert machine.runs_daemon() == (site.program == DAEMON)
+    reader.understands("30s")
+    client = new_client(site, reader, a)
+    (check,) = reader.blocks(CHECK)
+
+    def first_token() -> int:
+        for machine in machines:
+            machine.wait_until_ready()
+        printed = reader.run(check, client)
+        assert (printed.count(" leader "), printed.count(" follower ")) == (1, 2)
+        return int(re.findall(r"I hold orders/42 with token (\d+)", printed)[0])
+
+    token = first_token()
+    reader.run(*reader.blocks("backup.md#take-a-backup"), a)
+    choose(reader, a, token, grace="2s")
+    stop, restore, start = reader.blocks(RESTORE)
+    reader.run(stop, *machines)
+    reader.run(restore, a)
+    reader.run(start, *machines)
+    assert first_token() > token
+
+
+@follows("troubleshooting.md#a-new-setup-doesnt-work", UNTRUSTED, OTHER_NAME)
+def test_the_slips_with_a_certificate_are_named_and_mended(site: Site, reader: Reader) -> None:
+    site.office.run("ticketingd certificates certs --renew --host 127.0.0.1 --host a.example")
+    server = site.single()
+    server.variables["TICKETING_SECRET_FILE"] = "secrets/secret"
+    server.variables["TICKETING_URL"] = "ticketings://127.0.0.1:5225"
+    reader.run("ticketing check", server, code=69)
+    (trust,) = reader.blocks(UNTRUSTED)
+    reader.run(trust, server)
+
+    server.variables["TICKETING_URL"] = "ticketings://localhost:5225"
+    reader.run(trust, server, code=69)
+    names = reader.run(*reader.blocks(OTHER_NAME), server)
+    assert "127.0.0.1" in names
+    assert "localhost" not in names
+    renew, present = reader.blocks("tls.md#renewing-the-certificate")
+    site.office.run(f"{renew.strip()} --host localhost")
+    site.office.copy("certs", server)
+    reader.run(present, server)
+    eventually(lambda: server.attempt(trust).returncode == 0, "the name is accepted")
+
+
+@follows(OTHER_SECRET)
+def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Reader) -> None:
+    # The middle node both dials and is dialled, and each other node sees only one of the two.
+    _, b, _ = machines = [site.add(slot) for slot in range(3)]
+    b.run("ticketingd secret > /etc/ticketing/cluster-secret")
+    for machine in machines:
+        machine.run("systemctl start ticketing")
+    for machine in machines:
+        eventually(
+            lambda m=machine: "different cluster secrets" in reader.get(m, "/readyz"), "it is named"
+        )
+        assert "unreachable" not in machine.get("/readyz")
+        eventually(lambda m=machine: "peer_refused" in reader.saw(m.log), "it is logged")
+    compare, load = reader.blocks(OTHER_SECRET)
+    assert len({reader.run(compare, machine) for machine in machines}) == 2
+
+    # A node that is merely down must not be blamed on the secret.
+    b.run("systemctl stop ticketing")
+    eventually(lambda: "slot 1 is unreachable" in machines[0].get("/readyz"), "it is forgotten")
+    b.run("systemctl start ticketing")
+    reader.run(load, b)
+    for machine in machines:
+        machine.wait_until_ready()
+
+
+@follows("ports.md", "ports.md#signals-and-the-ready-file", "ports.md#exit-codes")
+def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Reader) -> None:
+    node = site.add(0)
+    if site.program == DAEMON:
+        reader.understands("listen-v3")
+    else:
+        node.set(listen_v3="127.0.0.1:5226")
+    node.run("systemctl start ticketing")
+    ready = dict(line.split("=", 1) for line in node.run("cat /var/lib/service/ready").splitlines())
+    ports = {"listen": 5225, "peer": 5227, "http-listen": 5228, "admin-listen": 5229}
+    assert {name: int(ready[name].rpartition(":")[2]) for name in ports} == ports
+    reader.saw(" ".join(ready))
+    reader.understands("name=value")
+    node.run(site.program, code=3)
+    node.run(f"{site.program} --listen nonsense", code=2)
+    reader.admin(node, "nonsense", code=2)
+    node.run("systemctl stop ticketing")
+    assert node.exit_code() == 0
+    reader.saw(node.run("cat /etc/systemd/system/ticketing.service"))
