@@ -18,7 +18,7 @@ from pathlib import Path
 
 from ticketing_spec.own_tools import put_on_path
 
-from measure import redis_servers, servers
+from measure import daemon_figures, redis_servers, servers
 from measure.figure import BEST, OURS, Figure, Plan, Round
 from measure.servers import Running
 
@@ -40,6 +40,8 @@ class Program:
     builds: tuple[tuple[str, ...], ...] = ()
     callers: tuple[int, ...] = (1, 64)
     variant: str = ""
+    goals: tuple[float, float] = (1, 1.3)
+    """The least ratio to the peer with one caller, and with many."""
 
     @property
     def name(self) -> str:
@@ -119,7 +121,8 @@ PROGRAMS = (
             ),
         ),
     ),
-    Program("ruby", "Ruby", ("ruby",), ("ruby", "bench/clients/ruby/main.rb")),
+    # The goals are lower, because the peer has a parser in C.
+    Program("ruby", "Ruby", ("ruby",), ("ruby", "bench/clients/ruby/main.rb"), goals=(0.7, 1)),
     Program(
         "c",
         "C",
@@ -193,7 +196,7 @@ def _measure(program: Program, callers: int, plan: Plan) -> Iterator[Round]:
     if reason := build(program, ROOT):
         raise servers.BenchError(reason)
     kind = redis_servers.faster(callers)
-    with redis_servers.running(kind) as peer, servers.ticketing(plan.python) as ours:
+    with redis_servers.running(kind) as peer, daemon_figures.running() as ours:
         for each in run(program, ROOT, ours, peer, callers, plan):
             yield {s if s == OURS else f"{s} on {kind.name}": found for s, found in each.items()}
 
@@ -207,10 +210,10 @@ def _figure(program: Program, callers: int) -> Figure:
         OURS,
         itemgetter("pairs_per_s"),
         "pairs/s",
-        1 if callers == 1 else 1.3,
+        program.goals[callers > 1],
         at_least=True,
         measure=partial(_measure, program, callers),
-        needs=("redis",),
+        needs=("ticketingd", "redis"),
         table="clients",
     )
 
