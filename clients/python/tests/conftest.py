@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from ticketing import _log
+from ticketing._host import log
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, ServerThread
 
@@ -40,7 +40,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.fixture(autouse=True)
 def _own_log_sink(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restore the client's log after a test that ran the command, which redirects it."""
-    monkeypatch.setattr(_log, "sink", _log.sink)
+    monkeypatch.setattr(log, "sink", log.sink)
 
 
 @pytest.fixture(scope="module")

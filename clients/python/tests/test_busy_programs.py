@@ -116,13 +116,13 @@ def test_a_blocking_client_connects_while_another_thread_holds_the_gil(url: str)
     program = """
         import ctypes
         import ticketing.sync
-        from ticketing import _thread_driver
+        from ticketing._driver import thread
 
-        def new_socket(*arguments, new_socket=_thread_driver.new_socket):
+        def new_socket(*arguments, new_socket=thread.new_socket):
             ctypes.PyDLL(None).sleep(4)
             return new_socket(*arguments)
 
-        _thread_driver.new_socket = new_socket
+        thread.new_socket = new_socket
         ticketing.sync.connect().close()
     """
     run_program(program, url)

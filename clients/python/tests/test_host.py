@@ -257,3 +257,18 @@ def test_every_public_name_can_be_imported() -> None:
         assert set(module.__all__) <= set(dir(module))
         assert all(getattr(module, name) is not None for name in module.__all__)
         assert not hasattr(module, "no_such_name")
+
+
+def test_public_names_stay_in_the_modules_that_pickles_record() -> None:
+    released = {
+        "_client": [ticketing.Client, ticketing.connect],
+        "_clock": [ticketing.monotonic],
+        "_core.arguments": [type(ticketing.FOREVER)],
+        "_inspection": [ticketing.Holder, ticketing.Inspection],
+        "_interfaces": [ticketing.ClientLike, ticketing.sync.ClientLike],
+        "_sync_ticket": [ticketing.sync.Ticket],
+        "_ticket": [ticketing.Acquisition, ticketing.Ticket],
+        "_tls": [ticketing.TlsOptions],
+    }
+    for module, values in released.items():
+        assert {value.__module__ for value in values} == {f"ticketing.{module}"}

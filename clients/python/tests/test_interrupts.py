@@ -12,20 +12,14 @@ from typing import Any
 import pytest
 import ticketing.sync
 from conftest import LONG
-from ticketing import _driver, _host, _runner, _sync_ticket, _thread_driver, _ticket_facts
+from ticketing import _sync_ticket, _ticket_facts
+from ticketing._driver import base, runner, thread
+from ticketing._host import threads
 from ticketing_server.testing import ServerThread
 
 OWN_FILES = {
     module.__file__
-    for module in (
-        ticketing.sync,
-        _driver,
-        _host,
-        _runner,
-        _sync_ticket,
-        _thread_driver,
-        _ticket_facts,
-    )
+    for module in (ticketing.sync, _sync_ticket, _ticket_facts, base, runner, thread, threads)
 }
 
 

@@ -134,7 +134,7 @@ def test_tls_to_a_name_with_an_underscore(tmp_path: Path, monkeypatch: pytest.Mo
     day = timedelta(days=1)
     authority = new_authority("test", day)
     cert, key = issue(authority, "s", ["lock_server"], ["server"], day).save(tmp_path, "s")
-    monkeypatch.setattr("ticketing._driver.resolve", lambda _: ["127.0.0.1"])
+    monkeypatch.setattr("ticketing._driver.base.resolve", lambda _: ["127.0.0.1"])
     with ServerThread(tls_cert=str(cert), tls_key=str(key)) as server:
         url = f"ticketings://lock_server:{server.address[1]}"
         run(use_tls, url, TlsOptions(ca_file=authority.save(tmp_path, "ca")[0]))

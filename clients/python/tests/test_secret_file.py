@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from ticketing import InvalidArgumentError, TlsOptions
+from ticketing._host.secret_file import InvalidSecretFile, first_secret
 from ticketing._options import Options
-from ticketing._secret_file import InvalidSecretFile, first_secret
 
 LINES = (Path(__file__).parents[3] / "spec" / "secret-files.txt").read_text().splitlines()
 CASES = [line.split("\t") for line in LINES if line and not line.startswith("#")]

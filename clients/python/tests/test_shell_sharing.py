@@ -13,7 +13,7 @@ from scripted import ScriptedServer, read_frame, welcome
 from shell import Run, finish, running, wait_until
 from ticketing import ConnectionFailedError, HeldError, Inspection, WaitTimeoutError
 from ticketing._cli.waiting import _holders
-from ticketing._conflicts import find_conflict
+from ticketing._contention.conflicts import find_conflict
 from ticketing._inspection import inspection_of
 from ticketing.errors import caused_by
 from ticketing_server.testing import ServerThread

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import ticketing.sync
 from conftest import LONG, assert_empty
-from ticketing import LostReason, _hook
+from ticketing import LostReason
 from ticketing.events import Event
 from ticketing_server.testing import ServerProcess, ServerThread
 
@@ -228,7 +228,7 @@ def test_a_hook_that_is_too_slow_loses_events(
     server: ServerThread, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """REQ-EVENT-APART: a stuck hook can neither exhaust memory nor make `close` hang."""
-    monkeypatch.setattr(_hook, "_WAITING_MAX", 3)
+    monkeypatch.setattr("ticketing._driver.hook._WAITING_MAX", 3)
     go_on = threading.Event()
     with ticketing.sync.connect(server.url, on_event=lambda _: go_on.wait(LONG)) as client:
         for _ in range(5):

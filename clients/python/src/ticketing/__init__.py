@@ -10,11 +10,11 @@ seconds.
 
 from typing import TYPE_CHECKING
 
-from ticketing import _exit as _exit
 from ticketing._clock import monotonic
 from ticketing._core.arguments import FOREVER
 from ticketing._core.keys import Key
-from ticketing._on_demand import on_demand
+from ticketing._driver import exit as _exit  # noqa: F401
+from ticketing._host.on_demand import on_demand
 from ticketing._options import __version__
 from ticketing.errors import (
     AuthError,

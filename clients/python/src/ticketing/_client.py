@@ -14,9 +14,9 @@ from ticketing._clock import now_ns
 from ticketing._core.arguments import Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
 from ticketing._core.settings import CoreSettings
+from ticketing._driver.loop import LoopDriver
+from ticketing._host.log import log
 from ticketing._inspection import Inspection, inspection_of
-from ticketing._log import log
-from ticketing._loop_driver import LoopDriver
 from ticketing._options import Options
 from ticketing._ticket import Acquisition, Ticket
 from ticketing._tls import TlsOptions

@@ -12,7 +12,7 @@ from ticketing._core.arguments import Duration, Forever
 from ticketing._core.keys import Key
 from ticketing._core.settings import CoreSettings
 from ticketing._core.urls import DEFAULT_TARGET, Target, parse_url
-from ticketing._environment import variable
+from ticketing._host.environment import variable
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 
@@ -143,7 +143,7 @@ class Options(NamedTuple):
             except InvalidArgumentError as error:
                 raise InvalidArgumentError(f"TICKETING_SECRET: {error}") from None
         if path:
-            from ticketing._secret_file import read_secret
+            from ticketing._host.secret_file import read_secret
 
             # A pipe can be read only once, and the program may change its directory.
             again = os.path.abspath(path) if os.path.isfile(path) else ""

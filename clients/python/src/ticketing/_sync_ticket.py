@@ -10,10 +10,10 @@ from ticketing._clock import now_ns
 from ticketing._core.arguments import Duration, duration_ns
 from ticketing._core.records import HELD, LOST, RELEASED, HeldTicket
 from ticketing._core.tickets import lost_error
-from ticketing._driver import Driver, Watch
-from ticketing._host import Owner, current_owner
-from ticketing._log import log
-from ticketing._runner import Order, Runner, Undo
+from ticketing._driver.base import Driver, Watch
+from ticketing._driver.runner import Order, Runner, Undo
+from ticketing._host.log import log
+from ticketing._host.threads import Owner, current_owner
 from ticketing._ticket_facts import TicketFacts
 from ticketing.errors import ClosedError, LostReason, TicketingError
 

@@ -12,9 +12,9 @@ from ticketing._clock import now_ns
 from ticketing._core.arguments import Duration
 from ticketing._core.records import HELD, LOST, HeldTicket
 from ticketing._core.tickets import lost_error
-from ticketing._log import log
-from ticketing._loop_driver import LoopDriver
-from ticketing._scope import Scope
+from ticketing._driver.loop import LoopDriver
+from ticketing._host.log import log
+from ticketing._host.scope import Scope
 from ticketing._ticket_facts import TicketFacts
 from ticketing.errors import LostReason, TicketingError
 

@@ -7,8 +7,8 @@ from ticketing._core.deadlines import NS_PER_S
 from ticketing._core.keys import Key
 from ticketing._core.records import CLOSED, HELD, LOST, HeldTicket
 from ticketing._core.tickets import lost_error, name_of, not_held_error
-from ticketing._driver import Driver
-from ticketing._log import log
+from ticketing._driver.base import Driver
+from ticketing._host.log import log
 from ticketing.errors import ClosedError, LostError, LostReason, TicketingError
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from ticketing._environment import unexpanded_hint, variable
+from ticketing._host.environment import unexpanded_hint, variable
 from ticketing.errors import InvalidArgumentError
 
 _READ_BYTES = 32 * 1024

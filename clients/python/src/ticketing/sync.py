@@ -26,11 +26,11 @@ import ticketing
 from ticketing._clock import now_ns
 from ticketing._core.arguments import FOREVER, Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
-from ticketing._driver import Driver
-from ticketing._host import current_owner
-from ticketing._on_demand import ModuleOnDemand, on_demand
+from ticketing._driver.base import Driver
+from ticketing._driver.runner import Order, Runner, Start, Undo
+from ticketing._host.on_demand import ModuleOnDemand, on_demand
+from ticketing._host.threads import current_owner
 from ticketing._options import Options
-from ticketing._runner import Order, Runner, Start, Undo
 from ticketing._sync_ticket import Ticket
 from ticketing._wire import constants_gen as c
 from ticketing.errors import ClosedError, HeldError

@@ -30,9 +30,9 @@ from ticketing._core.arguments import (
     wire_set,
 )
 from ticketing._core.keys import Key
+from ticketing._host.scope import Scope
 from ticketing._inspection import Inspection, inspection_of
 from ticketing._options import __version__
-from ticketing._scope import Scope
 from ticketing._ticket import Acquisition, Ticket
 from ticketing._wire import constants_gen as c
 from ticketing.errors import (

@@ -19,12 +19,12 @@ from urllib.parse import SplitResult
 import tooz
 from tooz import coordination, locking, utils
 
-from ticketing._cli.durations import seconds_of
-from ticketing._conflicts import find_conflict
+from ticketing._contention.conflicts import find_conflict
+from ticketing._contention.revoke import revoke
 from ticketing._core.arguments import FOREVER, format_reference, wire_prefix
-from ticketing._environment import variable
+from ticketing._core.durations import seconds_of
+from ticketing._host.environment import variable
 from ticketing._options import Options
-from ticketing._revoke import revoke
 from ticketing._tls import TlsOptions
 from ticketing._wire import constants_gen as c
 from ticketing.errors import (

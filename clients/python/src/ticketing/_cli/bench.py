@@ -11,11 +11,11 @@ from collections import Counter
 from contextlib import suppress
 
 import ticketing
-from ticketing import _log
 from ticketing._cli.calls import ending_signals
 from ticketing._cli.outcomes import CONNECT_FOR_S, Exit, report, say, say_warning
 from ticketing._cli.own_keys import needs_prefix, own_key, prefixes_in
 from ticketing._cli.requests import BenchRequest
+from ticketing._host import log
 from ticketing.errors import AuthError, InvalidArgumentError, TicketingError
 
 _PROGRESS_S = 1.0
@@ -141,7 +141,7 @@ def _say_news(level: str, text: str) -> None:
 
 def bench(request: BenchRequest) -> int:
     """Benchmark the server and return the exit code, or -N if interrupted by signal N."""
-    _log.sink = _say_news
+    log.sink = _say_news
     return asyncio.run(_until_signal(request))
 
 

@@ -23,7 +23,7 @@ from ticketing._cli.requests import (
     PingRequest,
     ReleaseRequest,
 )
-from ticketing._revoke import revoke
+from ticketing._contention.revoke import revoke
 from ticketing.errors import TicketingError, WaitTimeoutError
 
 

@@ -17,7 +17,7 @@ from ticketing._core.handshake import Handshake, Welcome, said
 from ticketing._core.settings import CoreSettings
 from ticketing._core.stalls import TURN_NS
 from ticketing._core.urls import Endpoint
-from ticketing._transport import READ_BYTES, new_socket
+from ticketing._transport.sockets import READ_BYTES, new_socket
 from ticketing._wire import constants_gen as c
 from ticketing._wire.frames import Malformed, Reply, ReplyReader
 from ticketing.errors import ERRORS_BY_KIND, ConnectionFailedError

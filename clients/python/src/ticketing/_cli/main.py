@@ -8,7 +8,6 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from ticketing import _log
 from ticketing._cli.outcomes import Exit, say, say_error, say_warning
 from ticketing._cli.requests import (
     AnyRequest,
@@ -18,6 +17,7 @@ from ticketing._cli.requests import (
     UsageError,
     plain_run,
 )
+from ticketing._host import log
 
 
 def main(words: Sequence[str] | None = None) -> int:
@@ -27,7 +27,7 @@ def main(words: Sequence[str] | None = None) -> int:
     except UsageError as error:
         say(error)
         return Exit.USAGE
-    _log.sink = say_error if getattr(request, "quiet", False) else say_warning
+    log.sink = say_error if getattr(request, "quiet", False) else say_warning
     if isinstance(request, BenchRequest):
         from ticketing._cli.bench import bench
 

@@ -6,9 +6,9 @@ import os
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from ticketing._cli.durations import seconds_of
 from ticketing._cli.outcomes import Exit
 from ticketing._core.arguments import shown_key, wire_key, wire_set
+from ticketing._core.durations import seconds_of
 from ticketing._core.keys import Key
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError

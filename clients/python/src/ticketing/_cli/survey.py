@@ -20,9 +20,9 @@ from ticketing._cli.own_keys import needs_prefix, own_key, prefixes_in
 from ticketing._clock import monotonic
 from ticketing._core.handshake import Welcome
 from ticketing._core.urls import Endpoint
-from ticketing._driver import CERTIFICATE_HINT
+from ticketing._driver.base import CERTIFICATE_HINT
 from ticketing._options import Options
-from ticketing._transport import is_name, resolve, why
+from ticketing._transport.sockets import is_name, resolve, why
 from ticketing._wire import constants_gen as c
 from ticketing._wire import frames
 from ticketing.errors import AuthError, ConnectionFailedError, InvalidArgumentError, TicketingError
@@ -186,7 +186,7 @@ class Survey:
         row.round_trip_ms = _ms_since(began_s)
         key = row.key = self._inspect_own_key(connection, row)
         if row.paused_ms:
-            from ticketing._conflicts import pause_text
+            from ticketing._contention.conflicts import pause_text
 
             row.step = "pause"
             raise ConnectionFailedError(pause_text(row.paused_ms / 1000))

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from ticketing._cli.outcomes import escaped, say, shown
 from ticketing._cli.requests import AcquireRequest, RunRequest
-from ticketing._conflicts import find_conflict, pause_text
+from ticketing._contention.conflicts import find_conflict, pause_text
 from ticketing._core.keys import Key
 from ticketing._inspection import Inspection
 from ticketing.errors import ConnectionFailedError, HeldError, TicketingError, WaitTimeoutError

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ticketing._clock import now_ns
-from ticketing._driver import Driver
-from ticketing._runner import Order, Undo
+from ticketing._driver.base import Driver
+from ticketing._driver.runner import Order, Undo
 from ticketing.sync import Client
 
 

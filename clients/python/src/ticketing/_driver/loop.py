@@ -16,7 +16,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 from ticketing._clock import now_ns
-from ticketing._connection import Connection
 from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
 from ticketing._core.effects import (
     Closed,
@@ -30,10 +29,11 @@ from ticketing._core.effects import (
 from ticketing._core.records import Request
 from ticketing._core.settings import CoreSettings
 from ticketing._core.stalls import TURN_NS
-from ticketing._driver import LONGEST_SLEEP_NS, Driver
-from ticketing._hook import call_hook
-from ticketing._log import log
-from ticketing._transport import READ_BYTES, new_socket
+from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
+from ticketing._driver.hook import call_hook
+from ticketing._host.log import log
+from ticketing._transport.connection import Connection
+from ticketing._transport.sockets import READ_BYTES, new_socket
 from ticketing._wire import constants_gen as c
 from ticketing.errors import ClosedError, caused_by
 

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ticketing._clock import monotonic, now_ns
 from ticketing._core.records import HeldTicket
 from ticketing._core.settings import CoreSettings
-from ticketing._exit import running
-from ticketing._hook import LAST_S
-from ticketing._host import Signal, current_owner, is_patched, native, new_signal, thread_id
-from ticketing._thread_driver import ThreadDriver
+from ticketing._driver.exit import running
+from ticketing._driver.hook import LAST_S
+from ticketing._driver.thread import ThreadDriver
+from ticketing._host.threads import Signal, current_owner, is_patched, native, new_signal, thread_id
 from ticketing.errors import ClosedError, TicketingError
 
 if TYPE_CHECKING:

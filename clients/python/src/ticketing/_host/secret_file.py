@@ -6,7 +6,7 @@ import codecs
 import os
 import re
 
-from ticketing._environment import unexpanded_hint
+from ticketing._host.environment import unexpanded_hint
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 

@@ -13,15 +13,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ticketing._clock import now_ns
-from ticketing._connection import Connection
 from ticketing._core.deadlines import NS_PER_MS
 from ticketing._core.effects import Connect, Disconnect, Notify, Send, TicketEnded
 from ticketing._core.settings import CoreSettings
-from ticketing._driver import LONGEST_SLEEP_NS, Driver
-from ticketing._hook import HookThread, call_hook
-from ticketing._host import SocketPair, native
-from ticketing._log import log
-from ticketing._transport import new_socket
+from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
+from ticketing._driver.hook import HookThread, call_hook
+from ticketing._host.log import log
+from ticketing._host.threads import SocketPair, native
+from ticketing._transport.connection import Connection
+from ticketing._transport.sockets import new_socket
 
 if TYPE_CHECKING:
     from ticketing._options import OnEvent

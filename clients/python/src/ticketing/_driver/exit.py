@@ -9,8 +9,8 @@ from ticketing._clock import monotonic
 from ticketing._wire import constants_gen as c
 
 if TYPE_CHECKING:
-    from ticketing._host import Signal
-    from ticketing._thread_driver import ThreadDriver
+    from ticketing._driver.thread import ThreadDriver
+    from ticketing._host.threads import Signal
 
 
 class Running(Protocol):

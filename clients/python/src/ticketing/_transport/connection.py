@@ -6,7 +6,7 @@ import _socket
 import os
 from typing import TYPE_CHECKING
 
-from ticketing._transport import READ_BYTES
+from ticketing._transport.sockets import READ_BYTES
 
 if TYPE_CHECKING:
     from ticketing._tls import Session

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ticketing._clock import monotonic
-from ticketing._host import Signal, new_signal
-from ticketing._log import log
+from ticketing._host.log import log
+from ticketing._host.threads import Signal, new_signal
 
 if TYPE_CHECKING:
     from ticketing._options import OnEvent

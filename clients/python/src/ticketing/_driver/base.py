@@ -30,8 +30,8 @@ from ticketing._core.settings import CoreSettings
 from ticketing._core.stalls import TURN_NS
 from ticketing._core.tickets import name_of
 from ticketing._core.urls import Endpoint
-from ticketing._host import native
-from ticketing._transport import is_name, resolve, why
+from ticketing._host.threads import native
+from ticketing._transport.sockets import is_name, resolve, why
 from ticketing.errors import InvalidArgumentError
 
 if TYPE_CHECKING:
@@ -248,7 +248,7 @@ class Driver(abc.ABC):
             _Lookup(effect.serial, effect.endpoint).start(self)
 
     def _read_secret(self) -> None:
-        from ticketing._secret_file import read_again
+        from ticketing._host.secret_file import read_again
 
         self.core.use_secret(read_again(self.core.settings.secret_file))
 

@@ -6,7 +6,7 @@ import asyncio
 import weakref
 from typing import Any
 
-from ticketing._log import log
+from ticketing._host.log import log
 
 
 class Scope:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ticketing._core.urls import Endpoint
-from ticketing._host import is_patched, native
+from ticketing._host.threads import is_patched, native
 
 if TYPE_CHECKING:
     from ticketing._tls import Tls

@@ -1,0 +1,1 @@
+"""Deals with other clients' tickets, for the `ticketing` command and the tooz driver."""

@@ -1,0 +1,1 @@
+"""Deals with the program around the client: its threads, tasks, logger, variables and files."""
