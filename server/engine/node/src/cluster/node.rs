@@ -14,7 +14,7 @@ use super::callers::Callers;
 use super::entries::Noop;
 use super::leadership::Leadership;
 use super::membership::{cluster_id, Founded, Membership};
-use super::proposals::Proposals;
+use super::proposals::{widened, Proposals};
 use super::readiness::Readiness;
 use super::replica::{Checksum, Replica};
 use super::serving::{Serving, LOG_GONE};
@@ -102,7 +102,8 @@ impl<S> ClusterNode<S> {
             // A power loss in the first write may keep the vote, which would prevent the founding.
             restored = Restored::default();
         }
-        let raft = Raft::new(settings.node_id, restored, jitter, now as i64, settings.timing, settings.windows)?;
+        let windows = widened(settings.windows);
+        let raft = Raft::new(settings.node_id, restored, jitter, now as i64, settings.timing, windows)?;
         replica.check_start(&raft)?;
         let mut node = ClusterNode {
             members: Membership::new(settings.clone(), &raft, ids),

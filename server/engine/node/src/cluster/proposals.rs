@@ -10,16 +10,22 @@ use super::entries::WORK_PER_TURN;
 use super::turn_queue::{encode, TurnQueue, TurnRun};
 use crate::raft::core::Raft;
 use crate::raft::messages::BATCH;
+use crate::raft::timing::Windows;
 use crate::SECOND;
 
 /// The entries that are proposed but not yet applied may cost this many work budgets.
 const PROPOSED_BUDGETS_MAX: usize = 2;
 /// From this much pending work on, requests are no longer delayed to batch them.
 const GATHERED_WORK: usize = 128;
-/// Below this much work in flight, requests are proposed at once.
-const GATHERING_WORK_MIN: usize = 5;
+/// Up to this many entries may be in flight for requests that arrive one by one.
+const SINGLES_MAX: usize = 8;
 /// How long after proposing an entry the node may delay new requests to batch them.
 const GATHER_NS: u64 = 4_000_000;
+
+/// Return Raft's windows with room for `SINGLES_MAX` entries.
+pub fn widened(windows: Windows) -> Windows {
+    Windows { unsynced_entries: windows.unsynced_entries.max(SINGLES_MAX as u64), ..windows }
+}
 
 /// An entry that this node has proposed but not yet applied.
 pub struct Proposed {
@@ -48,16 +54,23 @@ impl Proposals {
         if queue.size == 0 || !has_room || !raft.may_propose() || queue.has_only_busy_clients() {
             return false;
         }
-        let has_gathered = || raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= GATHER_NS;
+        let is_disk_idle = raft.stable_index() == raft.log.last_index();
         if self.work + queue.requests >= GATHERED_WORK {
             true
         } else if !callers.are_in_step() {
-            self.work < GATHERING_WORK_MIN || has_gathered()
+            is_disk_idle || self.is_traffic_light()
         } else if !self.in_flight.is_empty() {
-            raft.stable_index() == raft.log.last_index() && has_gathered()
+            is_disk_idle && raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= GATHER_NS
         } else {
             queue.requests >= callers.expected || raft.now_ns >= callers.until_ns
         }
+    }
+
+    /// In light traffic, each request gets its own entry at once, so that it is waiting at every disk when the
+    /// next sync begins. Otherwise, one entry takes all requests that have arrived during a sync.
+    fn is_traffic_light(&self) -> bool {
+        let is_single = |last: &Proposed| matches!(last.runs[..], [] | [TurnRun { requests: 0 | 1, .. }]);
+        self.in_flight.len() < SINGLES_MAX && self.in_flight.back().is_none_or(is_single)
     }
 
     /// Return when queued requests stop waiting for other callers, or `NEVER`.
@@ -114,5 +127,64 @@ impl Proposals {
         let index = raft.propose(encode(&runs), now as i64, BATCH).expect("a Raft core that is ready for an entry");
         self.in_flight.push_back(Proposed { runs, index, work });
         self.work += work;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ticketing_table::batch::FRAMES;
+
+    use super::*;
+    use crate::cluster::entries::WORK_MAX;
+    use crate::dispatcher::Limits;
+    use crate::raft::configuration::Configuration;
+    use crate::raft::core::founding_entry;
+    use crate::raft::messages::NOOP;
+
+    fn sync(raft: &mut Raft) {
+        while let Some(save) = raft.take(0).save {
+            raft.synced(save.number, 0);
+        }
+    }
+
+    fn idle_leader() -> Raft {
+        let windows = widened(Windows::default());
+        let mut raft = Raft::new(1, Default::default(), Box::new(|| 0), 0, Default::default(), windows).unwrap();
+        let alone = Configuration { cluster_id: vec![1; 16], members: vec![(0, 1)], slots: 1 };
+        assert!(raft.found(founding_entry(&alone, 1), 0));
+        for _ in 0..2 {
+            raft.tick(0);
+            sync(&mut raft);
+        }
+        raft.propose(Vec::new(), 0, NOOP).unwrap();
+        sync(&mut raft);
+        raft
+    }
+
+    /// Queue requests from separate clients, and return how many still wait after the turn.
+    fn turn(raft: &mut Raft, proposals: &mut Proposals, queue: &mut TurnQueue, clients: u64) -> usize {
+        for client in 0..clients {
+            queue.add(TurnRun { number: client, client, kind: FRAMES, body: Vec::new(), requests: 1 });
+        }
+        proposals.propose(raft, &Callers::default(), queue, &Table::new(0, Limits::default().of_table()), 0);
+        queue.requests
+    }
+
+    #[test]
+    fn single_requests_do_not_wait_for_a_sync_until_many_are_in_flight() {
+        let (mut raft, mut proposals, mut queue) = (idle_leader(), Proposals::default(), TurnQueue::new(WORK_MAX));
+        for _ in 0..SINGLES_MAX {
+            assert_eq!(turn(&mut raft, &mut proposals, &mut queue, 1), 0);
+        }
+        assert_eq!(turn(&mut raft, &mut proposals, &mut queue, 1), 1);
+    }
+
+    #[test]
+    fn in_heavier_traffic_one_entry_takes_all_requests_that_arrived_during_a_sync() {
+        let (mut raft, mut proposals, mut queue) = (idle_leader(), Proposals::default(), TurnQueue::new(WORK_MAX));
+        let waiting = [2, 1, 1].map(|clients| turn(&mut raft, &mut proposals, &mut queue, clients));
+        assert_eq!(waiting, [0, 1, 2]);
+        sync(&mut raft);
+        assert_eq!((turn(&mut raft, &mut proposals, &mut queue, 0), proposals.count()), (0, 2));
     }
 }
