@@ -77,6 +77,16 @@ fn make(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Identify a file without asking for its times. Once they were read, Linux gives the next write a new time,
+/// however soon it follows, and the sync may then have to write the inode too.
+fn device_and_inode(path: &Path) -> io::Result<(u64, u64)> {
+    #[cfg(target_os = "linux")]
+    if let Ok(found) = rustix::fs::statx(CWD, path, AtFlags::empty(), rustix::fs::StatxFlags::INO) {
+        return Ok((rustix::fs::makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino));
+    }
+    path.metadata().map(|found| (found.dev(), found.ino()))
+}
+
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic in another thread")
 }
@@ -111,8 +121,8 @@ impl RealDirectory {
     fn is_gone(&self) -> bool {
         let Some(segment) = locked(&self.files).segment.clone() else { return false };
         let (path, written) = &*segment;
-        match path.metadata() {
-            Ok(found) => (found.dev(), found.ino()) != (written.dev(), written.ino()),
+        match device_and_inode(path) {
+            Ok(found) => found != (written.dev(), written.ino()),
             Err(error) => matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NOTDIR | Errno::STALE)),
         }
     }
