@@ -1,4 +1,4 @@
-# docker build -f deploy/Dockerfile -t ticketing-server:0.2.0 server
+# docker build -f deploy/Dockerfile -t ticketing-server:0.3.0 server
 #
 # You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volume.
 # This image has never been built: the tests run its commands without a container engine.

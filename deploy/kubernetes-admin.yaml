@@ -52,7 +52,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: admin
-      image: ticketing-server:0.2.0
+      image: ticketing-server:0.3.0
       command: [sleep, infinity]
       workingDir: /var/lib/ticketing
       securityContext:
