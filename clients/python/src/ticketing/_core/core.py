@@ -81,6 +81,8 @@ class ClientCore:
         self.abandon = ending.abandon
         self.exit = ending.exit
         self.check_open = ending.check_open
+        self.next_deadline_ns = deadlines.next_ns
+        """Returns the time at which `on_time` must be called, or None if there is no deadline."""
 
     def _awaits_reply(self) -> bool:
         return bool(self._requests.unanswered)
@@ -174,10 +176,6 @@ class ClientCore:
         if output:
             self._link.wrote(output, now_ns)
         return output
-
-    def next_deadline_ns(self) -> int | None:
-        """Return the time at which `on_time` must be called, or None if there is no deadline."""
-        return self._deadlines.next_ns()
 
     def on_time(self, now_ns: int) -> None:
         """Handle all deadlines that have expired by `now_ns`, earliest first."""

@@ -3,8 +3,8 @@
 A signal handler can interrupt a thread at any point. If that happens inside one of the standard
 library's locks or queues, the lock may never be released. Callers therefore don't share any of
 these with the background thread. Instead, each caller atomically appends an `Order` to a deque and
-waits for its own private signal. If the caller is interrupted, a weak reference callback tells the
-background thread to undo the call.
+waits for a signal that nobody else waits for. If the caller is interrupted, a weak reference
+callback tells the background thread to undo the call.
 """
 
 from __future__ import annotations
@@ -21,7 +21,16 @@ from ticketing._core.settings import CoreSettings
 from ticketing._driver.exit import running
 from ticketing._driver.hook import LAST_S
 from ticketing._driver.thread import ThreadDriver
-from ticketing._host.threads import Signal, current_owner, is_patched, native, new_signal, thread_id
+from ticketing._host.threads import (
+    Bell,
+    Signal,
+    current_owner,
+    hub_signal,
+    is_patched,
+    native,
+    new_signal,
+    thread_id,
+)
 from ticketing.errors import ClosedError, TicketingError
 
 if TYPE_CHECKING:
@@ -35,6 +44,9 @@ Polling is needed because a signal that arrives just before a wait begins doesn'
 wait.
 """
 
+_NOBODY = Signal()
+"""Takes the place of a call's signal after its caller has left."""
+
 ResultT = TypeVar("ResultT")
 Undo = Callable[[], None]
 Start = Callable[[ThreadDriver, "Order"], Undo | None]
@@ -43,17 +55,30 @@ Start = Callable[[ThreadDriver, "Order"], Undo | None]
 class Call:
     """A pending call. Only the caller has a strong reference to this object."""
 
-    __slots__ = ("__weakref__", "_answered", "_error", "_value")
+    __slots__ = ("__weakref__", "_error", "_is_answered", "_signal", "_value")
 
-    def __init__(self) -> None:
-        self._answered = new_signal()
+    def __init__(self, bells: list[Bell]) -> None:
+        try:
+            self._signal = hub_signal() or (bells.pop() if bells else Signal())
+        except IndexError:  # another caller has just taken the bell
+            self._signal = Signal()
+        self._is_answered = False
         self._value: Any = None
         self._error: BaseException | None = None
 
     def answer(self, value: Any, error: BaseException | None) -> None:
         """Deliver the result to the waiting caller. Must be called at most once."""
         self._value, self._error = value, error
-        self._answered.set()
+        self._is_answered = True
+        self._signal.set()
+
+    def leave(self, driver: ThreadDriver) -> None:
+        """Give the bell back. If an interrupt prevents that, later calls do without it."""
+        signal, self._signal = self._signal, _NOBODY
+        if type(signal) is Bell:
+            driver.bells.append(signal)
+            if driver.is_over:
+                driver.bells.clear()
 
     def forget(self) -> None:
         """Discard the call's result.
@@ -67,16 +92,18 @@ class Call:
         """Wait up to `seconds` for the result and return it, or return None on timeout."""
         ends_s = None if seconds is None else monotonic() + seconds
         while True:
-            over = runner.over  # if true, no more answers will arrive
-            left_s = _LOOK_UP_S if ends_s is None else ends_s - monotonic()
+            over = runner.has_ended or sys.is_finalizing()  # if true, no more answers will arrive
+            wait_s = _LOOK_UP_S if ends_s is None else max(0, min(ends_s - monotonic(), _LOOK_UP_S))
             if not over:
-                self._answered.wait(max(0, min(left_s, _LOOK_UP_S)))
-            if self._answered.is_set:
+                self._signal.wait(wait_s)
+            if self._is_answered:  # the bell may also have rung for an earlier call
                 break
+            if not runner.driver.in_its_process:  # a signal handler has forked
+                raise ClosedError("the call belongs to the parent process")
             if over:
                 runner.driver.core.check_open()
                 raise ClosedError("the client is closed")
-            if left_s <= 0:
+            if wait_s == 0:
                 return None
         if self._error is not None:
             raise self._error
@@ -90,15 +117,18 @@ class Order(weakref.ref[Call]):
     The core uses this object as the `waiter` that receives the call's result.
     """
 
-    dropped = False
+    __slots__ = ("certain", "dropped", "finish", "start", "undo")
+
+    dropped: bool
     """Whether the caller was interrupted. Checking the weak reference to the `Call` isn't enough,
     because a traceback may keep that object alive after an interrupt."""
-    certain = False
+    certain: bool
     """Whether the call must be carried out even if the caller was interrupted."""
-    finish: Callable[[Any], Any] | None = None
+    finish: Callable[[Any], Any] | None
     """Converts the core's result into the value that is returned to the caller."""
-    start: Start | None = None
-    _undo: Undo | None = None
+    undo: Undo | None
+    start: Start | None
+    """Set last, because an interrupt can leave an order unfinished."""
 
     def seen(self, driver: ThreadDriver) -> None:
         """Start the call, or undo it if the caller is no longer waiting.
@@ -106,14 +136,17 @@ class Order(weakref.ref[Call]):
         The driver invokes this method twice: when the call is submitted, and when the caller
         discards it.
         """
-        start, self.start = self.start, None
+        try:
+            start, self.start = self.start, None
+        except AttributeError:
+            return
         if start is None:
-            undo, self._undo = self._undo, None
-            if undo is not None and self.done():
+            if (undo := self.undo) is not None and self.done():
+                self.undo = None
                 undo()
         elif self.certain or not self.done():
             try:
-                self._undo = start(driver, self)
+                self.undo = start(driver, self)
             except MemoryError:
                 raise  # the core may have stopped halfway, so the driver must end
             except Exception as error:
@@ -127,14 +160,14 @@ class Order(weakref.ref[Call]):
         """Deliver the result to the caller. After this, the call can no longer be undone."""
         call = self()
         if call is not None and not self.dropped:
-            self._undo = None
+            self.undo = None
             call.answer(value if self.finish is None else self.finish(value), None)
 
     def set_exception(self, error: BaseException) -> None:
         """Fail the call with this error."""
         call = self()
         if call is not None:
-            self._undo = None
+            self.undo = None
             call.answer(None, error)
 
 
@@ -158,14 +191,9 @@ class Runner:
 
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
         self.driver = ThreadDriver(settings, tls, on_event)
-        self._has_ended = False
+        self.has_ended = False
         self._thread: threading.Thread | None = None
         self._thread_id: int | None = None
-
-    @property
-    def over(self) -> bool:
-        """Whether the background thread has ended, or can't run because Python is shutting down."""
-        return self._has_ended or sys.is_finalizing()
 
     def start(self) -> None:
         """Start the threads. Raise ClosedError if Python is shutting down."""
@@ -183,7 +211,7 @@ class Runner:
                 )
                 self._thread.start()
         except BaseException:
-            self._has_ended = True
+            self.has_ended = True
             self.driver.is_over = True  # ends the background thread, if it did start
             running.discard(self)
             for thread in self.driver.hook_threads:
@@ -195,7 +223,7 @@ class Runner:
         try:
             self.driver.run()
         finally:
-            self._has_ended = True
+            self.has_ended = True
             self._thread_id = None
             running.discard(self)
 
@@ -216,21 +244,27 @@ class Runner:
             if not certain:
                 raise RuntimeError("a client can't be called from its own thread")
             seconds = 0
-        call = Call()
-        order = Order(call, self.driver.inbox.append)
+        driver = self.driver
+        call = Call(driver.bells)
+        order = Order(call, driver.inbox.append)
+        order.dropped = False
+        order.undo = None
         order.certain = certain
         order.finish = finish
         order.start = start
         try:
-            self.driver.post(order)
-            result: ResultT = call.result(self, seconds)
-            return result
+            try:
+                driver.post(order)
+                result: ResultT = call.result(self, seconds)
+                return result
+            finally:
+                call.leave(driver)
         except TicketingError:
             raise
         except BaseException:
             order.dropped = True
             call.forget()
-            self.driver.post(order)
+            driver.post(order)
             raise
 
     def join(self) -> None:

@@ -1,4 +1,4 @@
-"""Runs the core on a thread of its own, with `poll` and non-blocking sockets.
+"""Runs the core on a thread of its own, with `epoll` or `poll` and non-blocking sockets.
 
 The thread runs none of the program's code, and uses nothing that gevent or eventlet replace.
 """
@@ -10,16 +10,16 @@ import select
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from ticketing._clock import now_ns
-from ticketing._core.deadlines import NS_PER_MS
+from ticketing._core.deadlines import NS_PER_S
 from ticketing._core.effects import Connect, Disconnect, Notify, Send, TicketEnded
 from ticketing._core.settings import CoreSettings
 from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
 from ticketing._driver.hook import HookThread, call_hook
 from ticketing._host.log import log
-from ticketing._host.threads import SocketPair, native
+from ticketing._host.threads import HAS_BELL, Bell, SocketPair, native
 from ticketing._transport.connection import Connection
 from ticketing._transport.sockets import new_socket
 
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 _READABLE = getattr(select, "POLLIN", 1)
 _WRITABLE = getattr(select, "POLLOUT", 4)
+_EITHER = _READABLE | _WRITABLE
 _MEMORY_TRIES = 100
 _MEMORY_PAUSE_S = 0.1
 _sleep = native("time", "sleep")
@@ -43,17 +44,30 @@ class _SelectPoll:
         self.register = self._wanted.__setitem__
         self.unregister = self._wanted.__delitem__
 
-    def poll(self, timeout_ms: int) -> list[tuple[int, int]]:
+    def poll(self, timeout_ms: float) -> list[tuple[int, int]]:
         writers = [fd for fd, events in self._wanted.items() if events & _WRITABLE]
         readable, writable, failed = self._select(self._wanted, writers, writers, timeout_ms / 1000)
         return [(fd, _READABLE) for fd in readable] + [(fd, _WRITABLE) for fd in writable + failed]
 
 
-def _new_poll() -> Any:
-    try:
-        return native("select", "poll")()
-    except AttributeError:
-        return _SelectPoll()
+class _PortableBell:
+    """Stands in for the driver's `Bell` on other systems than Linux."""
+
+    def __init__(self) -> None:
+        self._pair = SocketPair()
+        self.set = self._pair.wake
+        try:
+            self._poll = native("select", "poll")()
+        except AttributeError:
+            self._poll = _SelectPoll()
+        self.watch, self.unwatch = self._poll.register, self._poll.unregister
+        self.watch(self._pair.fd, _READABLE)
+
+    def wait(self, seconds: float) -> list[tuple[int, int]]:
+        ready: list[tuple[int, int]] = self._poll.poll(seconds * 1000)
+        if any(fd == self._pair.fd for fd, _ in ready):
+            self._pair.clear()
+        return ready
 
 
 class ThreadDriver(Driver):
@@ -62,10 +76,10 @@ class ThreadDriver(Driver):
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
         self.connections: dict[int, Connection] = {}
         """The client's connection and a scout's, by serial number."""
-        self._pair: SocketPair | None = SocketPair()
-        self._wake_fd = self._pair.reader.fileno()
-        self._poll = _new_poll()
-        self._poll.register(self._wake_fd, _READABLE)
+        self._bell: Bell | _PortableBell | None = Bell() if HAS_BELL else _PortableBell()
+        self._is_asleep = False
+        self.bells = [Bell()] if HAS_BELL else []
+        """The callers' bell, unless one has borrowed it. A bell each would use up descriptors."""
         self._on_event = on_event
         self.logs = HookThread("ticketing-logs")
         self._events = HookThread("ticketing-events", self._warn_of_slow_hook)
@@ -99,48 +113,55 @@ class ThreadDriver(Driver):
         self.is_over = True
         for serial in list(self.connections):
             self._drop(serial)
-        self._pair = None
+        self._bell = None
+        self.bells.clear()
         for tell in self.on_delivered:
             tell()
         for thread in self.hook_threads:
             thread.close()
 
     def wake(self) -> None:
-        pair = self._pair
-        if pair is not None:
-            pair.wake()
+        if self._is_asleep and (bell := self._bell) is not None:
+            bell.set()
 
     def _work(self) -> None:
         core = self.core
-        self._read_inbox()
+        if core.effects:  # first, so that the same turn sends the next call of a caller who wakes
+            self._carry_out()
+        if self.inbox:
+            self._read_inbox()
         if now_ns() >= self._wake_ns:
             self._keep_time()
         if core.effects:
             self._carry_out()
-        connection = self.connections.get(core.serial)
-        if core.has_output() and connection and not connection.unsent and self.in_its_process:
-            self._send(connection, core.take_output(now_ns()))
+        if core.has_output():
+            connection = self.connections.get(core.serial)
+            if connection and not connection.unsent and self.in_its_process:
+                self._send(connection, core.take_output(now_ns()))
         if self.on_delivered and not core.is_undoing:
             while self.on_delivered:
                 self.on_delivered.pop()()
 
     def _wait(self) -> None:
+        bell = self._bell
+        assert bell is not None
         for connection in self.connections.values():
-            is_writing = connection.unsent or not connection.is_connected
-            events = _READABLE | _WRITABLE if is_writing else _READABLE
+            events = _READABLE if connection.is_connected and not connection.unsent else _EITHER
             if events != connection.events:
+                if connection.events:
+                    bell.unwatch(connection.fd)
                 connection.events = events
-                self._poll.register(connection.fd, events)
+                bell.watch(connection.fd, events)
         now, wake_ns = now_ns(), self.core.next_deadline_ns()
         if wake_ns is None or wake_ns - now > LONGEST_SLEEP_NS:
             wake_ns = now + LONGEST_SLEEP_NS
         self._wake_ns = wake_ns
-        timeout_ms = 0 if self.core.effects or wake_ns < now else -((now - wake_ns) // NS_PER_MS)
-        for fd, events in self._poll.poll(timeout_ms):
-            if fd == self._wake_fd:
-                assert self._pair is not None
-                self._pair.reader.recv(4096)
-                continue
+        # A caller fills the inbox and then reads this flag, so one side sees what the other did.
+        self._is_asleep = True
+        has_work = self.inbox or self.core.effects or wake_ns < now
+        ready = bell.wait(0 if has_work else (wake_ns - now) / NS_PER_S)
+        self._is_asleep = False
+        for fd, events in ready:
             for connection in self.connections.values():
                 if connection.fd == fd:
                     self._serve(connection, events)
@@ -181,8 +202,8 @@ class ThreadDriver(Driver):
     def _drop(self, serial: int) -> None:
         connection = self.connections.pop(serial, None)
         if connection is not None:
-            if connection.events:
-                self._poll.unregister(connection.fd)
+            if connection.events and self._bell is not None:
+                self._bell.unwatch(connection.fd)
             with suppress(OSError):
                 connection.socket.close()
 
@@ -222,6 +243,7 @@ class ThreadDriver(Driver):
         self.log("warning", f"on_event is too slow: {text}")
 
     def close_socket_in_child(self) -> None:
-        self._pair = None
+        self._bell = None
+        self.bells.clear()
         for connection in self.connections.values():
             connection.socket.close()

@@ -8,6 +8,8 @@ wait through their library's hub, so that they don't block the other greenlets.
 from __future__ import annotations
 
 import _socket
+import os
+import select
 import sys
 import weakref
 from contextlib import suppress
@@ -64,7 +66,7 @@ def current_owner() -> Owner | None:
 
 
 class SocketPair:
-    """Wakes a thread that waits for `reader` to become readable.
+    """Wakes a thread that waits for `fd` to become readable.
 
     The sockets close when the last reference goes, so no thread can write to a reused descriptor.
     """
@@ -73,20 +75,71 @@ class SocketPair:
 
     def __init__(self) -> None:
         make = getattr(_socket, "socketpair", None) or native("socket", "socketpair")
-        self._ends = self.reader, self._writer = make()
+        self._ends = self._reader, self._writer = make()
+        self.fd: int = self._reader.fileno()
         for end in self._ends:
             end.setblocking(False)
 
     def wake(self) -> None:
-        """Make `reader` readable. Thread-safe."""
+        """Make `fd` readable. Thread-safe."""
         try:
             self._writer.send(b"\0")
+        except TimeoutError:
+            raise  # it comes from the program's signal handler
         except OSError:
             pass  # the buffer is full of earlier wake-ups
+
+    def clear(self) -> None:
+        """Read the wake-ups. Call this only if `fd` is readable."""
+        self._reader.recv(4096)
 
     def __del__(self) -> None:
         for end in self._ends:
             end.close()
+
+
+HAS_BELL = hasattr(os, "eventfd") and sys.platform == "linux"
+
+
+class Bell:
+    """Lets one thread at a time wait for a ring or for sockets. Linux only.
+
+    It needs fewer thread switches than a `Signal`. A thread that releases a lock keeps the GIL, so
+    the thread that it wakes must sleep again, but a ring releases the GIL first.
+
+    The descriptors close when the last reference goes, as those of a `SocketPair` do.
+    """
+
+    _fd = -1
+    _close = staticmethod(native("os", "close"))
+
+    def __init__(self) -> None:
+        self._epoll = native("select", "epoll")()
+        self._fd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+        # Each write is an edge, so nobody has to read the counter.
+        self._epoll.register(self._fd, select.EPOLLIN | select.EPOLLET)
+
+    def set(self) -> None:
+        """End the current wait, or else the next one. Thread-safe."""
+        os.eventfd_write(self._fd, 1)
+
+    def wait(self, seconds: float) -> list[tuple[int, int]]:
+        """Wait up to `seconds`, and return the ready descriptors with their events."""
+        ready: list[tuple[int, int]] = self._epoll.poll(seconds, 4)
+        return ready
+
+    def watch(self, fd: int, events: int) -> None:
+        """Make these `poll` events of a socket end a wait."""
+        self._epoll.register(fd, events)
+
+    def unwatch(self, fd: int) -> None:
+        """Undo `watch`."""
+        with suppress(OSError):  # the program has closed the descriptor
+            self._epoll.unregister(fd)
+
+    def __del__(self) -> None:
+        if self._fd >= 0:
+            self._close(self._fd)
 
 
 class Signal:
@@ -147,8 +200,8 @@ class _EventletSignal(Signal):
     def wait(self, seconds: float | None) -> None:
         if not self.is_set:
             with suppress(_WaitOver):
-                reader = self._pair.reader.fileno()
-                self._hubs.trampoline(reader, read=True, timeout=seconds, timeout_exc=_WaitOver)
+                fd = self._pair.fd
+                self._hubs.trampoline(fd, read=True, timeout=seconds, timeout_exc=_WaitOver)
 
 
 class _WaitOver(Exception):
@@ -157,6 +210,11 @@ class _WaitOver(Exception):
 
 def new_signal() -> Signal:
     """Return a signal that the calling thread or greenlet can wait for."""
+    return hub_signal() or Signal()
+
+
+def hub_signal() -> Signal | None:
+    """Return a signal for a caller that must wait through its hub, or None for any other."""
     greenlet = sys.modules.get("greenlet")
     if greenlet is not None:
         # A thread without a hub has no greenlets to block, and the hub itself can't yield.
@@ -169,4 +227,4 @@ def new_signal() -> Signal:
         hub = None if hubs is None else getattr(hubs._threadlocal, "hub", None)
         if hub is not None and hub.greenlet is not current:
             return _EventletSignal(hubs)
-    return Signal()
+    return None
