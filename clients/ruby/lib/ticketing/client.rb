@@ -141,7 +141,7 @@ module Ticketing
 
     def acquire_key(key, how, body, call = Call.new)
       sent = [Arguments.wire_key(key, @options.key_prefix)]
-      shown = [key.frozen? ? key : key.dup.freeze]
+      shown = [key.frozen? ? key : -key]
       hold(body, call) { |core, _, now_ns| core.acquire(sent, shown, how, call, now_ns) }
     end
 

@@ -1,39 +1,8 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # A pending call. Any thread or fiber can wait for its outcome, even if a fiber scheduler is in
-  # use.
-  class Call
-    # The request that the core created for this call. The request is cancelled if the caller is
-    # interrupted.
-    attr_accessor :request
-    attr_writer :dropped
-    # The error, if the call has failed. Read it after {#outcome} has returned.
-    attr_reader :error
-
-    def initialize
-      @outcome = Thread::Queue.new
-    end
-
-    def dropped?
-      @dropped
-    end
-
-    def settle(value, error)
-      return if @settled
-
-      @settled = true
-      @error = error
-      @outcome << value
-    end
-
-    def outcome
-      @outcome.pop
-    end
-  end
-
-  # Runs the client core on a dedicated thread. Other threads never access the core or the socket
-  # directly; they post commands to a queue instead. Interrupting a caller (with `Timeout` or
+  # Runs the client core on a dedicated thread. Other threads post commands to a queue, or use the
+  # core with interrupts masked during a {Loan}. Interrupting a caller (with `Timeout` or
   # `Thread#raise`) therefore can't leave an operation half done.
   class Driver
     # The longest that the driver sleeps before checking the clock. A limit is needed because timers
@@ -47,7 +16,7 @@ module Ticketing
     NAME = 'ticketing'
     DEFERRED = { Object => :never }.freeze
     IMMEDIATE = { Object => :immediate }.freeze
-    private_constant :LONGEST_SLEEP_NS, :READS_MAX, :WAKES_MAX, :EXITING_SLEEP_S, :NAME, :DEFERRED, :IMMEDIATE
+    private_constant :LONGEST_SLEEP_NS, :READS_MAX, :WAKES_MAX, :EXITING_SLEEP_S, :NAME, :IMMEDIATE
 
     # The PID of the process that this driver runs in.
     attr_reader :pid, :log
@@ -64,6 +33,8 @@ module Ticketing
         post { |_, now_ns| dialled(serial, result, now_ns) }
       end
       @inbox = Thread::Queue.new
+      @loan = Loan.new(self, @core, @inbox)
+      @relay = Relay.new
       @after_end = Mutex.new
       @streams = {} # The client's connection and a scout's, by serial number.
       @sleeps = 0
@@ -88,21 +59,27 @@ module Ticketing
     # receive the core and the current time.
     def post(&order)
       @inbox << order
-      wake
+      wake unless @relay.running?
     rescue ClosedQueueError
       # The core still has each ticket's outcome.
       Threads.synchronize(@after_end) { carry_out_order(order) }
-    rescue IOError
-      nil # The thread has just ended, after it saw the order.
     end
 
-    # Starts a call on the client's thread and waits for its outcome. The block receives the core,
-    # the call and the current time, and returns the request. If the caller is interrupted, the
-    # request is cancelled and leaves no waiter or ticket behind.
+    # Starts a call and waits for its outcome. The block receives the core, the call and the current
+    # time, and returns the request. If the caller is interrupted, the request is cancelled and
+    # leaves no waiter or ticket behind.
     def call(call = Call.new, &start)
       settled = false
-      post { |core, now_ns| begin_call(core, call, now_ns, &start) }
+      allowed = Loan.allowed?
+      unless allowed && @loan.open && @loan.use(call) { |now_ns| begin_call(call, now_ns, &start) }
+        call.expect(allowed ? @relay : nil)
+        post do |_, now_ns|
+          @loan.note_call(allowed, now_ns)
+          begin_call(call, now_ns, &start)
+        end
+      end
       value = call.outcome
+      pass_on if allowed && @relay.running?
       error = call.error
       settled = true
       raise error.dup, cause: error.origin || $ERROR_INFO if error
@@ -117,6 +94,27 @@ module Ticketing
     def drop(call)
       call.dropped = true
       post { |core, now_ns| core.abandon(call.request, now_ns) if call.request }
+    end
+
+    # Makes sure that a loan hides no loss from a caller who asks about a ticket.
+    def catch_up
+      return unless @loan.open && here?
+
+      post { nil } unless Loan.allowed? && @loan.use
+    end
+
+    # Hands a result to its caller. The Ticket is created here, where no interrupt can arrive, so that
+    # none is left untracked.
+    def deliver(result)
+      value = result.value
+      result.call.settle(value.is_a?(HeldTicket) ? Ticket.new(self, value) : value, result.error)
+    end
+
+    # Fails calls that the core may have no record of, and therefore can't fail when it shuts down.
+    def failed(error, calls)
+      @out_of_memory = error.is_a?(NoMemoryError)
+      text = @out_of_memory ? 'ran out of memory during the call' : "failed: #{error.class}: #{error.message}"
+      calls.each { |call| call.settle(nil, ClosedError.new("the client #{text}")) }
     end
 
     # Waits for the thread to exit after the core has been closed.
@@ -144,26 +142,29 @@ module Ticketing
 
       @wake_writer.write_nonblock('.', exception: false)
       @ended_sleep = current
+    rescue IOError
+      nil # The thread has just ended, after it saw the order.
     end
 
-    def begin_call(core, call, now_ns)
-      call.request = yield(core, call, now_ns) unless call.dropped?
+    # Wakes the next caller of a batch. The last one wakes the driver for all that they have posted.
+    def pass_on
+      @relay.pass
+      wake unless @relay.running? || @inbox.empty?
+    end
+
+    def begin_call(call, now_ns)
+      call.request = yield(@core, call, now_ns) unless call.dropped?
     rescue Error => e
       call.settle(nil, e)
-    rescue NoMemoryError
-      out_of_memory([call])
+    rescue NoMemoryError => e
+      failed(e, [call])
       raise
-    end
-
-    # Fails calls that the core has no record of, and therefore can't fail when it shuts down.
-    def out_of_memory(calls)
-      @out_of_memory = true
-      calls.each { |call| call.settle(nil, ClosedError.new('the client ran out of memory during the call')) }
     end
 
     def carry_out_order(order)
       order.call(@core, Clock.now_ns)
       carry_out
+      @relay.finish
     end
 
     def run
@@ -200,6 +201,8 @@ module Ticketing
         @core.abort(because, Clock.now_ns)
         carry_out
         carry_out_order(@inbox.pop) until @inbox.empty?
+      ensure
+        @relay.finish
       end
       [@wake_reader, @wake_writer, @event_hook, @log].each(&:close)
     end
@@ -221,9 +224,14 @@ module Ticketing
     # Sleeps until a command is posted, a deadline is reached, or a socket is ready.
     def rest
       @sleep = @sleeps += 1
+      now_ns = Clock.now_ns
+      @relay.keep_going(now_ns)
       return unless @inbox.empty?
 
-      left_ns = @core.next_ns - Clock.now_ns
+      own = @streams[@core.link.serial] if @streams.size == 1 && !@exiting && !@relay.due_ns
+      return lend(@core.link.serial, own) if own && @loan.due?(own, now_ns)
+
+      left_ns = [@core.next_ns, @relay.due_ns || NEVER].min - now_ns
       seconds = left_ns.clamp(0, LONGEST_SLEEP_NS) / 1_000_000_000.0 if left_ns != NEVER
       seconds = EXITING_SLEEP_S if @exiting
       writers = nil
@@ -231,10 +239,24 @@ module Ticketing
         seconds = 0 if stream.pending?
         writers = [*writers, stream.socket] unless stream.unsent.empty?
       end
-      readable, = Thread.handle_interrupt(IMMEDIATE) { IO.select(@readers, writers, nil, seconds) }
-      @wake_reader.read_nonblock(WAKES_MAX, exception: false) if readable&.include?(@wake_reader)
+      sleep_on(@readers, writers, seconds)
     ensure
       @sleep = nil
+    end
+
+    # Returns whether the thread was woken through its pipe.
+    def sleep_on(readers, writers, seconds)
+      readable, = Thread.handle_interrupt(IMMEDIATE) { IO.select(readers, writers, nil, seconds) }
+      readable&.include?(@wake_reader) && @wake_reader.read_nonblock(WAKES_MAX, exception: false)
+    end
+
+    # Leaves the connection to the callers for a while, and then does what they have left undone.
+    def lend(serial, stream)
+      failure = @loan.lend(serial, stream) { |seconds| sleep_on([@wake_reader], nil, seconds) }
+      carry_out
+      return unless @streams.key?(serial)
+
+      failure ? gone(serial, failure) : read(serial, stream)
     end
 
     # Executes the actions (effects) requested by the core.
@@ -243,18 +265,14 @@ module Ticketing
       until (effects = @core.effects).empty?
         effects.each { |effect| carry_out_effect(effect) }
       end
-    rescue NoMemoryError
-      out_of_memory(effects.to_a.grep(Effects::Settled).map(&:call))
+    rescue NoMemoryError => e
+      failed(e, effects.to_a.grep(Effects::Settled).map(&:call))
       raise
     end
 
     def carry_out_effect(effect)
       case effect
-      when Effects::Settled
-        value = effect.value
-        # Create the Ticket on this thread, so that an interrupted caller can't leave an untracked
-        # ticket behind.
-        effect.call.settle(value.is_a?(HeldTicket) ? Ticket.new(self, value) : value, effect.error)
+      when Effects::Settled then deliver(effect)
       when Effects::Notify then @event_hook.offer(effect.event)
       when Effects::TicketLost then effect.listeners.each { |block, _| @loss_notices.add(block, effect.reason) }
       when Effects::LogLine then @log.post(effect.level, effect.text)

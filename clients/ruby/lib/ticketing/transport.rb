@@ -7,7 +7,8 @@ module Ticketing
   # A connection, consisting of a socket and an optional TLS layer.
   class Stream
     READ_BYTES = 32 * 1024
-    private_constant :READ_BYTES
+    NOTHING = ''.b.freeze
+    private_constant :READ_BYTES, :NOTHING
 
     # The socket, for `IO.select`.
     attr_reader :socket
@@ -16,8 +17,9 @@ module Ticketing
 
     def initialize(socket, tls = nil)
       @socket = socket
+      @tls = tls
       @io = tls || socket
-      @unsent = ''.b
+      @unsent = NOTHING
       @buffer = String.new(capacity: READ_BYTES)
     end
 
@@ -27,20 +29,33 @@ module Ticketing
       @io.read_nonblock(READ_BYTES, @buffer, exception: false)
     end
 
+    # Writes bytes to an idle stream.
+    def write(data)
+      @unsent = data
+      flush
+    end
+
     # Writes as much as the socket takes. A failure is not reported until the next read, because a
     # final message from the server may still be waiting to be read.
     def flush
       return if @unsent.empty?
 
       written = @io.write_nonblock(@unsent, exception: false)
-      @unsent = @unsent.byteslice(written..) if written.is_a?(Integer)
+      return if written.is_a?(Symbol)
+
+      @unsent = written == @unsent.bytesize ? NOTHING : @unsent.byteslice(written..)
     rescue *Transport::FAILURES
-      @unsent = ''.b
+      @unsent = NOTHING
     end
 
     # Whether the TLS layer has buffered decrypted bytes, which `IO.select` can't detect.
     def pending?
-      @io.respond_to?(:pending) && @io.pending.positive?
+      @tls&.pending&.positive?
+    end
+
+    # Whether no bytes are buffered in either direction.
+    def idle?
+      @unsent.empty? && !(@tls && pending?)
     end
 
     # Shuts the connection down, even if a forked child still has a copy of the socket.

@@ -15,8 +15,9 @@ module Ticketing
     # Returns a key's wire form, including the prefix. Binary strings are used unchanged, and text
     # is encoded as UTF-8.
     def wire_key(key, prefix = '')
-      sent = prefix.b << bytes_of('the key', key)
-      return sent if key.bytesize.positive? && sent.bytesize <= KEY_BYTES_MAX
+      sent = bytes_of('the key', key)
+      sent = prefix.b << sent unless prefix.empty?
+      return sent if !key.empty? && sent.bytesize <= KEY_BYTES_MAX
       raise InvalidArgumentError, "the key is empty: it must have 1 to #{KEY_BYTES_MAX} bytes" if key.empty?
 
       counted = prefix.empty? ? '' : ' with its prefix'
@@ -58,6 +59,8 @@ module Ticketing
     # Converts seconds to whole milliseconds, rounding up. The value is first rounded to the nearest
     # nanosecond to remove floating-point error.
     def whole_ms(name, seconds)
+      return seconds * 1000 if seconds.is_a?(Integer) && seconds >= 0 && seconds * 1000 <= WAIT_MS_MAX
+
       ns = (rational(name, seconds) * 1_000_000_000).round
       raise InvalidArgumentError, "#{name} must not be negative (got #{seconds})" if ns.negative? || seconds.negative?
 
@@ -68,7 +71,6 @@ module Ticketing
     end
 
     def rational(name, seconds)
-      return seconds if seconds.is_a?(Integer)
       raise TypeError unless seconds.respond_to?(:to_r) && seconds.respond_to?(:negative?)
 
       seconds.to_r

@@ -8,7 +8,7 @@ module Ticketing
   # The client's state machine, which does no I/O. It takes received bytes and the current time as
   # input. It produces actions for the driver, bytes to send and the next deadline.
   #
-  # Use it from one thread only. After each call, perform the actions in {#effects} and send the
+  # Use it from one thread at a time. After each call, perform the actions in {#effects} and send the
   # bytes from {#take_output}. Call {#on_time} when the clock reaches {#next_ns}.
   class Core
     include Constants
@@ -36,6 +36,19 @@ module Ticketing
       taken
     end
 
+    # Removes and yields the pending effects as long as they are results of calls. Returns whether
+    # no effect is left.
+    def take_results
+      yield @effects.shift while !@effects.empty? && @effects[0].is_a?(Effects::Settled)
+      @effects.empty?
+    end
+
+    # Whether the client is connected, has no deadline before the given time, and has no block to call
+    # if a ticket is lost.
+    def calm_until?(end_ns)
+      @link.ready? && !@closed_because && !@settings.observed && !@tickets.listened_to? && @deadlines.next_ns >= end_ns
+    end
+
     def next_ns
       @deadlines.next_ns
     end
@@ -44,10 +57,10 @@ module Ticketing
     def receive(serial, data, now_ns)
       found = @link.receive(serial, data, now_ns)
       while found
-        heed(found, now_ns)
+        found.is_a?(Wire::Reply) ? heed_reply(found, now_ns) : heed(found, now_ns)
         found = @link.next(now_ns)
       end
-      finish_close_if_answered(now_ns)
+      finish_close_if_answered(now_ns) if @is_closing
     end
 
     # Handles the addresses that the driver found for a host name.
@@ -89,7 +102,7 @@ module Ticketing
     end
 
     def settle_call(call, value: nil, error: nil)
-      emit(Effects::Settled.new(call, value, error)) if call
+      @effects << Effects::Settled.new(call, value, error) if call
     end
 
     private
@@ -103,10 +116,9 @@ module Ticketing
       end
     end
 
-    # Handles a notification from the link, such as a server reply or a change in connection state.
+    # Handles a change in the state of the connection.
     def heed(found, now_ns)
       case found
-      when Wire::Reply then heed_reply(found, now_ns)
       when Link::Ready then connected(now_ns)
       when Link::Down
         connection_lost(found.reason, now_ns)

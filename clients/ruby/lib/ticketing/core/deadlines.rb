@@ -7,7 +7,7 @@ module Ticketing
   # A mixin for objects that {Deadlines} can schedule. `due_ns` is nil while the object is not
   # scheduled.
   module Alarm
-    attr_accessor :due_ns, :due_number, :due_page
+    attr_accessor :due_ns, :due_page
     # How late the alarm last went off, and how often the client was late for this timeout, if ever.
     attr_accessor :late_ns, :stalls
   end
@@ -15,7 +15,7 @@ module Ticketing
   # Keeps all deadlines in order, so that a single timer is enough. They are split into short sorted
   # arrays (pages), so a change moves only a few of them. In Ruby, this is faster than a heap.
   class Deadlines
-    PAGE_MAX = 512
+    PAGE_MAX = 128
     OVERDUE_NS = 100_000_000
     EXCUSE_NS_MAX = 1_000_000_000
     # A client that is always late must still leave a dead server.
@@ -24,18 +24,16 @@ module Ticketing
 
     def initialize
       @pages = [[]] # A page is empty only if it is the only one.
-      @sets = 0
     end
 
     # Schedules an alarm, replacing any previous deadline.
     def set(alarm, due_ns)
-      clear(alarm)
+      clear(alarm) if alarm.due_ns
       return if due_ns == NEVER
 
       alarm.due_ns = due_ns
-      alarm.due_number = @sets += 1
-      page = @pages.last
-      if page.empty? || page.last.due_ns <= due_ns
+      page = @pages[-1]
+      if page.empty? || page[-1].due_ns <= due_ns
         page << alarm
       else
         page = @pages.bsearch { |other| other.last.due_ns > due_ns } if @pages.size > 1
@@ -46,20 +44,15 @@ module Ticketing
     end
 
     def clear(alarm)
-      due_ns = alarm.due_ns
-      return unless due_ns
+      return unless (page = alarm.due_page)
 
-      page = alarm.due_page
-      number = alarm.due_number
-      page.delete_at(page.bsearch_index do |other|
-        other.due_ns > due_ns || (other.due_ns == due_ns && other.due_number >= number)
-      end)
+      page[-1] == alarm ? page.pop : page.delete_at(page.index(alarm))
       alarm.due_ns = alarm.due_page = nil
       @pages.reject!(&:empty?) if page.empty? && @pages.size > 1
     end
 
     def next_ns
-      @pages.first.first&.due_ns || NEVER
+      @pages[0][0]&.due_ns || NEVER
     end
 
     # Removes and returns the earliest expired alarm. Returns nil if no alarm has expired.

@@ -63,12 +63,6 @@ module Ticketing
       @handshake.greeting.common_version
     end
 
-    def take_outgoing
-      taken = @outgoing
-      @outgoing = [] unless taken.empty?
-      taken
-    end
-
     # Starts trying the endpoints, unless the client is already connecting or connected.
     def start(now_ns)
       return unless @state == :idle

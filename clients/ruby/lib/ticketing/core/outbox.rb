@@ -16,8 +16,9 @@ module Ticketing
   class Core
     # Removes and returns the pending output, and marks the requests that it contains as sent.
     def take_output(now_ns)
-      output = String.new(encoding: Encoding::BINARY)
-      @link.take_outgoing.each do |item|
+      output = ''.b
+      outgoing = @link.outgoing
+      while (item = outgoing.shift)
         if item.is_a?(Request)
           next if item.settled && !item.always_resent? # Abandoned before it was sent on this connection.
 

@@ -82,11 +82,12 @@ module Ticketing
     def issue(request, now_ns)
       @unanswered[request.id] = request
       @undoing += 1 if request.always_resent?
-      if @core.link.ready?
+      link = @core.link
+      if link.ready?
         request.queued_ns = now_ns
-        @core.link.outgoing << request
+        link.outgoing << request
       else
-        @core.link.start(now_ns)
+        link.start(now_ns)
       end
       request
     end
@@ -124,8 +125,10 @@ module Ticketing
 
       request.settled = true
       @long_waits.remove(request) if request.waited_long
-      @core.deadlines.clear(request)
-      @core.settle_call(request.call, value:, error:)
+      @core.deadlines.clear(request) if request.due_ns
+      return unless request.call
+
+      @core.emit(Effects::Settled.new(request.call, value, error))
       request.call = nil
     end
 

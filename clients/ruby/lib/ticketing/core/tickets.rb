@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # The core's record of a granted lock. Only the client's thread modifies this record. Programs
-  # access it through a {Ticket}.
+  # The core's record of a granted lock. Only the core modifies this record. Programs access it
+  # through a {Ticket}.
   class HeldTicket
     include Constants
     include Alarm
@@ -82,6 +82,17 @@ module Ticketing
       @core = core
       @held = {}
       @expired = {}
+      @listeners = 0
+    end
+
+    def listen(ticket, listener)
+      ticket.listeners << listener
+      @listeners += 1
+    end
+
+    # Whether any ticket has a block to call when it is lost.
+    def listened_to?
+      @listeners.positive?
     end
 
     # Whether one ticket has held one of a request's keys ever since the request was made.
@@ -107,13 +118,14 @@ module Ticketing
     def granted(request, token, waited_ms, now_ns)
       ticket = enter(token, request, now_ns)
       sum_ns = (waited_ms + ticket.lease_ms) * Core::NS_PER_MS
-      if margin_ns(sum_ns) * CLIENT_LONG_WAIT_DIVISOR > ticket.lease_ms * Core::NS_PER_MS
+      margin_ns = margin_ns(sum_ns)
+      if margin_ns * CLIENT_LONG_WAIT_DIVISOR > ticket.lease_ms * Core::NS_PER_MS
         send_extend(ticket, ticket.lease_ms, :confirming, now_ns)
         @core.deadlines.set(request, request.bound_ns) # The caller is still waiting.
         return
       end
-      ticket.expires_ns = request.queued_ns + sum_ns - margin_ns(sum_ns)
-      ticket.extend_ns = next_extend_ns(ticket, request.queued_ns + (waited_ms * Core::NS_PER_MS))
+      ticket.expires_ns = request.queued_ns + sum_ns - margin_ns
+      ticket.extend_ns = next_extend_ns(ticket, request.queued_ns + (waited_ms * Core::NS_PER_MS)) if ticket.auto_extend
       hand_out(ticket, now_ns)
     end
 
@@ -227,8 +239,8 @@ module Ticketing
     # Delivers a result to every caller that is waiting for the ticket to be released. This can
     # happen before the server has answered the release request.
     def settle_release_calls(ticket, error)
-      ticket.release_calls.each { |call| @core.settle_call(call, error:) }
-      ticket.release_calls.clear
+      calls = ticket.release_calls
+      @core.settle_call(calls.shift, error:) until calls.empty?
     end
 
     # Marks all tickets as lost when the client shuts down. If `released_later` is true, the client
@@ -328,8 +340,11 @@ module Ticketing
       @held.delete(ticket.token)
       ticket.extend_ns = NEVER
       @core.deadlines.clear(ticket)
-      @core.emit(Effects::TicketLost.new(ticket.listeners, ticket.lost_reason)) if state == :lost && ticket.listeners.any?
-      ticket.listeners = [] unless ticket.listeners.empty?
+      return if ticket.listeners.empty?
+
+      @core.emit(Effects::TicketLost.new(ticket.listeners, ticket.lost_reason)) if state == :lost
+      @listeners -= ticket.listeners.size
+      ticket.listeners = []
     end
 
     def send_release(ticket, now_ns)
@@ -340,7 +355,7 @@ module Ticketing
         leave(ticket, :releasing)
         # Don't fail an extend request that is already in flight. It reaches the server before the
         # release and will get its own reply.
-        ticket.deferred.each { |request| @core.requests.fail(request, ticket.not_held_error) }.clear
+        @core.requests.fail(ticket.deferred.shift, ticket.not_held_error) until ticket.deferred.empty?
       end
       issue_release(ticket, now_ns)
     end

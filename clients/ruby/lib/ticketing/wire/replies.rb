@@ -10,8 +10,7 @@ module Ticketing
     # - `tail` is the leader's address, an error message, or an Inspection.
     Reply = Struct.new(:op, :id, :token, :ms, :code, :tail, :keepalive_s, :fingerprint, :proof)
 
-    # Splits a server's byte stream into replies. Between reads, it buffers at most one incomplete
-    # frame.
+    # Splits a server's byte stream into replies. It buffers at most one read and one incomplete frame.
     class ReplyReader
       include Constants
 
@@ -21,6 +20,8 @@ module Ticketing
       end
 
       def add(data)
+        @at == @data.bytesize ? @data.clear : @data = @data.byteslice(@at..)
+        @at = 0
         @data << data
       end
 
@@ -28,35 +29,33 @@ module Ticketing
       # byte that violates the protocol.
       def next
         left = @data.bytesize - @at
-        size = left.zero? ? nil : frame_size(left)
-        if size.nil? || size > left
-          @data = @data.byteslice(@at, left) if @at.positive?
-          @at = 0
-          return nil
-        end
-        reply = parse(@data.getbyte(@at), @data.byteslice(@at + HEADER_BYTES, size - HEADER_BYTES))
-        @at += size
-        reply
+        return if left < 1
+
+        # One call decodes the two most frequent replies. Fields beyond the frame are not used.
+        op, length, id, token, ms = @data.unpack('CnQ>Q>N', offset: @at)
+        check_header(op, length)
+        return if !length || HEADER_BYTES + length > left
+
+        @at += HEADER_BYTES + length
+        return Reply.new(op, id, token, ms) if op == REPLY_GRANTED
+        return Reply.new(op, id) if op == REPLY_RELEASED
+
+        parse(op, @data.byteslice(@at - length, length))
       end
 
       private
 
-      # Returns the size of the next frame, or nil if its header is incomplete.
-      def frame_size(left)
-        op = @data.getbyte(@at)
-        low, high = SERVER_BODY_BYTES[op]
-        raise Malformed, format('op 0x%02x is unknown', op) unless low
-        return nil if left < HEADER_BYTES
+      # The length is nil if the header is incomplete.
+      def check_header(operation, length)
+        low, high = SERVER_BODY_BYTES[operation]
+        raise Malformed, format('op 0x%02x is unknown', operation) unless low
+        return if !length || (length >= low && length <= high)
 
-        length = (@data.getbyte(@at + 1) << 8) | @data.getbyte(@at + 2)
-        return HEADER_BYTES + length if length.between?(low, high)
-
-        raise Malformed, "a body of #{length} bytes, but #{op.chr} needs #{low} to #{high}"
+        raise Malformed, "a body of #{length} bytes, but #{operation.chr} needs #{low} to #{high}"
       end
 
       def parse(operation, body)
         case operation
-        when REPLY_GRANTED then Reply.new(operation, *body.unpack('Q>Q>N'))
         when REPLY_EXTENDED
           id, ms = body.unpack('Q>N')
           Reply.new(operation, id, nil, ms)
