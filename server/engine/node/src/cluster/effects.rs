@@ -15,6 +15,8 @@ pub trait Machine {
     /// Send a message, which may get lost. An `InstallSnapshot` goes together with its file, and the evicted
     /// payloads of an `Append` must be read first. If either fails, close the connection to the peer.
     fn send(&mut self, message: Outgoing);
+    /// Follows each series of calls to `send`, so that its messages can share their packets.
+    fn flush(&mut self) {}
     /// Write `save` and sync it, after all earlier ones. `install` is the file of its snapshot.
     fn save(&mut self, save: Save, install: Option<File>);
     /// Write a snapshot, delete the log up to its base, and then call `Interpreter::snapshot_stored`.
@@ -67,6 +69,7 @@ impl Interpreter {
         }
         // The messages go first, so that this node and its peers can write in parallel.
         effects.now.into_iter().for_each(|message| machine.send(message));
+        machine.flush();
         if let Some(save) = effects.save {
             if let Some(snapshot) = &save.snapshot {
                 assert!(effects.install.is_some(), "no file for the snapshot of entry {}", snapshot.index);
@@ -98,6 +101,7 @@ impl Interpreter {
     pub fn synced(&mut self, number: u64, machine: &mut impl Machine) {
         let count = self.waiting.iter().take_while(|(after, _)| *after <= number).count();
         self.waiting.drain(..count).flat_map(|(_, messages)| messages).for_each(|it| machine.send(Outgoing::Raft(it)));
+        machine.flush();
     }
 
     /// Free the copy of a snapshot file, now that it is on disk.

@@ -10,8 +10,8 @@ pub const REQUESTS_MAX: usize = 4096;
 pub const BYTES_MAX: usize = 256 << 10;
 /// The work budget of an entry. A Python node applies an entry in one step, so this must stay as it is there.
 pub const WORK_MAX: usize = 512;
-/// The budget of a server without a cluster, which no heartbeat waits for. Larger entries need fewer syncs.
-pub const ALONE_WORK_MAX: usize = 4 * WORK_MAX;
+/// How much work this node applies in one turn. A server without a cluster makes its entries this large.
+pub const TURN_WORK_MAX: usize = 4 * WORK_MAX;
 /// Each client's quota of either budget.
 pub const SHARE_MAX: usize = WORK_MAX / 4;
 /// The most work that an entry spends on deadlines that have passed.

@@ -11,7 +11,7 @@ use ticketing_table::deadlines::NEVER;
 
 use super::backlog::Backlog;
 use super::callers::Callers;
-use super::entries::Noop;
+use super::entries::{Noop, TURN_WORK_MAX};
 use super::leadership::Leadership;
 use super::membership::{cluster_id, Founded, Membership};
 use super::proposals::{widened, Proposals};
@@ -476,7 +476,7 @@ impl<S> ClusterNode<S> {
     /// Apply committed entries, up to a limit that keeps the node responsive to its peers.
     fn apply_backlog(&mut self, now: u64) {
         let mut work = 0;
-        while work < self.serving.mode.queue.work_max && self.stop.is_none() && self.may_apply() {
+        while work < TURN_WORK_MAX && self.stop.is_none() && self.may_apply() {
             let Some(entry) = self.backlog.take() else { break };
             if let Err(problem) = self.apply_entry(&entry, now) {
                 self.stop =

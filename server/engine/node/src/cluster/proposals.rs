@@ -6,15 +6,15 @@ use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::Table;
 
 use super::callers::Callers;
-use super::entries::WORK_PER_TURN;
+use super::entries::{TURN_WORK_MAX, WORK_PER_TURN};
 use super::turn_queue::{encode, TurnQueue, TurnRun};
 use crate::raft::core::Raft;
 use crate::raft::messages::BATCH;
 use crate::raft::timing::Windows;
 use crate::SECOND;
 
-/// The entries that are proposed but not yet applied may cost this many work budgets.
-const PROPOSED_BUDGETS_MAX: usize = 2;
+/// The entries that are proposed but not yet applied may cost this much. The more, the fewer syncs a flood needs.
+const PROPOSED_WORK_MAX: usize = 2 * TURN_WORK_MAX;
 /// From this much pending work on, requests are no longer delayed to batch them.
 const GATHERED_WORK: usize = 128;
 /// Up to this many entries may be in flight for requests that arrive one by one.
@@ -50,7 +50,7 @@ impl Proposals {
 
     /// Return whether queued requests should become an entry now.
     pub fn is_due(&self, raft: &Raft, callers: &Callers, queue: &TurnQueue) -> bool {
-        let has_room = self.work < PROPOSED_BUDGETS_MAX * queue.work_max;
+        let has_room = self.work < PROPOSED_WORK_MAX;
         if queue.size == 0 || !has_room || !raft.may_propose() || queue.has_only_busy_clients() {
             return false;
         }

@@ -12,7 +12,7 @@ use ticketing_table::slab::NONE;
 use ticketing_table::table::{Table, SHARING_VERSION};
 use ticketing_table::wire::{self, Command};
 
-use super::entries::{ALONE_WORK_MAX, WORK_MAX};
+use super::entries::{TURN_WORK_MAX, WORK_MAX};
 use super::leadership::{LeaderInfo, Leadership, ALONE, NOBODY, UNKNOWN_SLOT};
 use super::membership::cluster_id;
 use super::redirects::{Redirects, RETURNING_NS};
@@ -202,7 +202,7 @@ impl<S> Dispatcher<S, Serving> {
             full_cause: DISK_FULL.into(),
             cluster_time_ns: replica.stamp,
             replica,
-            queue: TurnQueue::new(if settings.is_durable_alone { ALONE_WORK_MAX } else { WORK_MAX }),
+            queue: TurnQueue::new(if settings.is_durable_alone { TURN_WORK_MAX } else { WORK_MAX }),
             leading_term: 0,
             term_version: settings.table_version,
             is_handing_over: false,

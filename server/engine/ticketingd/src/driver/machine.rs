@@ -96,6 +96,10 @@ impl Machine for RealMachine {
         }
     }
 
+    fn flush(&mut self) {
+        self.peers.iter_mut().for_each(Peers::flush);
+    }
+
     fn disconnect(&mut self, node_id: u64, reason: &'static str) {
         self.peers.as_mut().expect("a cluster").disconnect(node_id, reason);
     }

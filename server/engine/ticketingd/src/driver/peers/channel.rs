@@ -173,13 +173,23 @@ impl Channel {
 
     /// Send the frames that `add` adds to the output, as far as the socket has room.
     pub fn write<T>(&mut self, add: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        let result = self.queue(add);
+        self.send_queued();
+        result
+    }
+
+    /// Like `write`, but the frames wait for `send_queued`.
+    pub fn queue<T>(&mut self, add: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let before = self.output.len();
         let result = add(&mut self.output);
         self.has_sent |= self.output.len() > before;
-        if !self.is_full {
+        result
+    }
+
+    pub fn send_queued(&mut self) {
+        if !self.is_full && self.unsent_bytes() > 0 {
             self.flush();
         }
-        result
     }
 
     pub fn flush(&mut self) {

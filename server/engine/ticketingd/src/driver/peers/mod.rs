@@ -223,7 +223,7 @@ impl Peers {
         self.pairs.values_mut().find(|pair| pair.card.hello.node_id == node_id)
     }
 
-    /// Send a message, or drop it if its receiver isn't connected.
+    /// Queue a message for `flush`, or drop it if its receiver isn't connected.
     pub fn send(&mut self, message: Outgoing) {
         let to = match &message {
             Outgoing::Raft(message) => message.to,
@@ -232,6 +232,10 @@ impl Peers {
         if let Some(pair) = self.pair_of(to) {
             pair.send(message);
         }
+    }
+
+    pub fn flush(&mut self) {
+        self.pairs.values_mut().for_each(Pair::flush);
     }
 
     /// Send an `InstallSnapshot` and its file.

@@ -1,6 +1,6 @@
 //! What waits for room on the bulk connection to a peer: entries, and the file of a snapshot.
 //!
-//! One frame is encoded at a time, and payloads that the log has evicted are read from the disk only when
+//! Frames are encoded only while there is room, and payloads that the log has evicted are read from the disk only when
 //! their turn has come. A follower that lags therefore costs little memory.
 
 use std::collections::VecDeque;
@@ -83,7 +83,10 @@ impl Outbox {
             }
             if let Some(mut append) = self.appends.pop_front() {
                 self.bytes -= MESSAGE_BYTES + size_of_all(entries_of(&mut append));
-                bulk.write(|out| frames::encode(out, &append));
+                bulk.queue(|out| frames::encode(out, &append));
+                if bulk.unsent_bytes() >= CHUNK_BYTES {
+                    bulk.send_queued();
+                }
             } else if let Some(Upload { file, at, .. }) = &mut self.upload {
                 let chunk = &file[*at..file.len().min(*at + CHUNK_BYTES)];
                 bulk.write(|out| frames::put(out, FRAME_CHUNK, &[chunk]));
@@ -93,6 +96,7 @@ impl Outbox {
                 break;
             }
         }
+        bulk.send_queued();
         Ok(())
     }
 

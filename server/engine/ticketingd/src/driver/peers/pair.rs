@@ -90,17 +90,22 @@ impl Pair {
         self.end_if_unread();
         match message {
             _ if self.ended().is_some() => {}
-            Outgoing::Found(found) => self.channels[CONTROL].write(|out| frames::encode_found(out, &found)),
-            Outgoing::Raft(append @ Message { body: Body::Append(_), .. }) => {
-                self.outbox.add(append);
-                self.send_bulk();
-            }
+            Outgoing::Found(found) => self.channels[CONTROL].queue(|out| frames::encode_found(out, &found)),
+            Outgoing::Raft(append @ Message { body: Body::Append(_), .. }) => self.outbox.add(append),
             Outgoing::Raft(mut message) => {
                 if let Body::HeartbeatReply(reply) = &mut message.body {
                     make_readable(reply, self.card.hello.extras.as_ref());
                 }
-                self.channels[CONTROL].write(|out| frames::encode(out, &message));
+                self.channels[CONTROL].queue(|out| frames::encode(out, &message));
             }
+        }
+    }
+
+    /// Write the messages that `send` has queued.
+    pub fn flush(&mut self) {
+        self.channels[CONTROL].send_queued();
+        if self.outbox.bytes > 0 {
+            self.send_bulk();
         }
     }
 
