@@ -20,7 +20,7 @@ import java.util.stream.LongStream;
 
 /** Benchmarks the Java client against Lettuce. See ../README.md for arguments and output. */
 public final class Bench {
-    private static final int WARM_UP_ROUNDS = 10; // The JIT compiler shares a core with the callers.
+    private static final int WARM_UP_ROUNDS = 36; // The JIT compiler shares a core with the callers.
     private static final Duration LEASE = Duration.ofMinutes(1);
 
     private enum Unlock implements ProtocolKeyword {

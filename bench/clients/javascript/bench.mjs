@@ -8,6 +8,7 @@ import { Redis } from "ioredis";
 import { connect } from "../../../clients/js/build/src/index.js";
 
 const LEASE_MS = 60_000;
+const WARM_UP_ROUNDS = 5; // The JIT compiler shares a core with the callers.
 const [url, redisPort, rounds, seconds, callers, unlock] = process.argv.slice(2);
 
 /**
@@ -56,10 +57,10 @@ const sides = {
   ioredis: lockIn(plain),
   "ioredis-autopipeline": lockIn(piped),
 };
-for (let round = 0; round <= rounds; round += 1) {
+for (let round = 1 - WARM_UP_ROUNDS; round <= rounds; round += 1) {
   for (const [side, pair] of Object.entries(sides)) {
     const line = await measure(side, pair);
-    if (round > 0) console.log(line); // Round 0 is a warm-up.
+    if (round > 0) console.log(line);
   }
 }
 await client.close();
