@@ -2,9 +2,9 @@
  * Runs the client's state machine (the core) on the event loop. This is the only part of the client
  * that manages sockets and timers.
  *
- * The driver uses one write per event loop iteration, one timer for the core's next deadline and
- * one promise per call. The socket and the timer keep the process alive only while a call is
- * pending.
+ * The driver writes a lone call's request at once, and all others in one batch per event loop
+ * iteration. It uses one timer for the core's next deadline and one promise per call. The socket
+ * and the timer keep the process alive only while a call is pending.
  */
 
 import type { Socket } from "node:net";
@@ -158,6 +158,7 @@ export class Driver {
       call.cancel(error);
       return call.promise;
     }
+    if (this.#callsUnderWay === 1) this.#writeAlone();
     this.afterCall();
     if (signal === undefined) return call.promise;
     const stopListening = onAbort(signal, () => call.cancel(signal.reason));
@@ -368,6 +369,15 @@ export class Driver {
     if (this.core.nextDeadlineMs() <= this.#lastReadMs) this.#step((ms) => this.core.onTime(ms));
   };
 
+  /**
+   * Writes a lone call's request without waiting for the flush. A close does wait, so that the work
+   * under its tickets hears of the loss before they are released.
+   */
+  #writeAlone(): void {
+    if (this.core.effects.length > 0) this.#carryOut();
+    if (!this.#isWorking && !this.core.isClosed) this.#write();
+  }
+
   #write(): void {
     const wire = this.#wires.get(this.core.serial);
     // Skip the write if the connection is not writable. The output is flushed when the connection
@@ -414,7 +424,8 @@ export class Driver {
     this.#readFilesAgain();
     let socket: Socket;
     try {
-      socket = openSocket(endpoint, address, this.transport, () => this.#wireMade(wire));
+      const received = (data: Buffer) => this.#wireReceived(wire, data);
+      socket = openSocket(endpoint, address, this.transport, () => this.#wireMade(wire), received);
     } catch (error) {
       // Node rejected the secureContext.
       this.core.disconnected(serial, (error as Error).message, this.nowMs(), error);
@@ -432,7 +443,6 @@ export class Driver {
     this.#wires.set(serial, wire);
     this.#sockets.add(socket);
     this.#setRef(wire);
-    socket.on("data", (data: Buffer) => this.#wireReceived(wire, data));
     socket.on("drain", () => this.#wireWritable(wire));
     socket.on("error", (error) => {
       wire.failure ??= error;

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { type AddressInfo, createServer, connect as dial, type Socket } from "node:net";
-import { after, test } from "node:test";
+import { type AddressInfo, createServer, connect as dial, Socket } from "node:net";
+import { after, type TestContext, test } from "node:test";
 import { ClientCore } from "../src/core/core.js";
 import * as api from "../src/index.js";
 import { LONG_MS, QUIET, run, Server, UNIT_MS, variables } from "./server.js";
@@ -110,4 +110,44 @@ test("REQ-HOST-DEATH: after an unexpected error, calls fail and tickets are lost
   await assert.rejects(client.ping(), closed);
   await assert.rejects(client.acquire("k"), closed);
   assert.ok(ticket.signal.aborted);
+});
+
+/** Returns a list that gets the length of each write to the server. */
+function writesIn(t: TestContext): number[] {
+  const lengths: number[] = [];
+  const { write } = Socket.prototype;
+  t.mock.method(Socket.prototype, "write", function (this: Socket, ...all: [Uint8Array]) {
+    if (this.remotePort === server.port) lengths.push(all[0].length);
+    return write.apply(this, all);
+  });
+  return lengths;
+}
+
+test("a lone call is written at once, and further calls share one write", async (t) => {
+  await using client = await connect(server.url);
+  const writes = writesIn(t);
+  const calls = [client.ping(), client.ping(), client.ping()];
+  assert.equal(writes.length, 1);
+  await Promise.all(calls);
+  assert.equal(writes[1], 2 * writes[0]);
+});
+
+test("REQ-STOP-CLEAN: a lone call that is aborted at once leaves nothing behind", async () => {
+  await using client = await connect(server.url);
+  const stop = new AbortController();
+  const acquiring = client.acquire("at once", { ...HOUR, signal: stop.signal });
+  stop.abort();
+  await assert.rejects(acquiring, { name: "AbortError" });
+  await client.ping();
+  assert.equal((await client.inspect("at once")).holderCount, 0);
+});
+
+test("close releases a ticket only after its holder has heard of the loss", async (t) => {
+  const client = await connect(server.url);
+  const { signal } = await client.acquire("heard", HOUR);
+  const writes = writesIn(t);
+  const writesBefore = once(signal, "abort").then(() => writes.length);
+  await client.close();
+  assert.equal(await writesBefore, 0);
+  assert.ok(writes.length > 0);
 });
