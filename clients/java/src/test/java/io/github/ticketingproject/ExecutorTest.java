@@ -17,7 +17,7 @@ class ExecutorTest {
     @Test
     void tasksThatBlockHoldUpNoOthers() throws Exception {
         int tasks = 20;
-        Executor executor = new DefaultExecutor();
+        Executor executor = new DefaultExecutor((seat, hasWork) -> {});
         Phaser allStarted = new Phaser(tasks);
         CountDownLatch ended = new CountDownLatch(tasks);
         for (int i = 0; i < tasks; i++) {

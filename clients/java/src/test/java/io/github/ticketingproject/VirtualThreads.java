@@ -19,7 +19,15 @@ final class VirtualThreads {
                 (ExecutorService)
                         Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
         ClientBuilder builder = TicketingClient.builder().url(arguments[0]);
-        try (TicketingClient client = builder.logger(new SilentLogger()).build()) {
+        SilentLogger log = new SilentLogger();
+        try (TicketingClient client = builder.logger(log).build()) {
+            Ticket first = client.acquire("virtual-interrupted");
+            executor.submit(
+                            () -> {
+                                Thread.currentThread().interrupt();
+                                first.release();
+                            })
+                    .get();
             List<Future<?>> running = new ArrayList<>();
             for (int at = 0; at < 10_000; at++) {
                 int key = at % counts.length;
@@ -40,7 +48,7 @@ final class VirtualThreads {
         for (int count : counts) {
             sum += count;
         }
-        System.out.println(sum);
+        System.out.println(log.count("disconnected") == 0 ? sum : log.lines);
         System.exit(0);
     }
 }
