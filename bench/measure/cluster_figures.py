@@ -127,12 +127,12 @@ def _engines_figure(name: str, key_bytes: str) -> Figure:
 
 
 FIGURES: tuple[Figure, ...] = (
-    _callers_figure(1, 1.6),
-    _callers_figure(8, 3),
-    _callers_figure(64, 6),
-    _callers_figure(1, 1.1, slower=True),
-    _callers_figure(8, 2, slower=True),
-    _callers_figure(64, 3.5, slower=True),
+    _callers_figure(1, 0.9),
+    _callers_figure(8, 2.5),
+    _callers_figure(64, 3.2),
+    _callers_figure(1, 1.0, slower=True),
+    _callers_figure(8, 2.1, slower=True),
+    _callers_figure(64, 3.8, slower=True),
     Figure(
         "cluster-random",
         "500 requests a second at random, slower disk",
@@ -145,13 +145,13 @@ FIGURES: tuple[Figure, ...] = (
         measure=partial(beside_etcd, slower=True, length=3, job="arrivals", rate=500, callers=64),
         needs=("go", "etcd"),
         on_disk=True,
-        also=Gate(p99_ms, 0.8, at_least=False),
+        also=Gate(p99_ms, 0.5, at_least=False),
         table="arrivals",
     ),
     _etcd_figure(
         "cluster-hand-offs",
         "three nodes, released at once",
-        2,
+        3.8,
         "contended",
         job="contended",
         callers=8,

@@ -66,7 +66,7 @@ FIGURE = Figure(
     OURS,
     itemgetter("cpu_ms"),
     "ms CPU",
-    5.5,
+    5.0,
     at_least=False,
     measure=_measure,
     table="command",

@@ -97,6 +97,10 @@ class Spread:
         """Return the median, minimum and maximum of `values`."""
         return cls(median(values), min(values), max(values))
 
+    def ties_with(self, value: float) -> bool:
+        """Return whether `value` lies within the range, so that the rounds show no difference."""
+        return self.least <= value <= self.most
+
 
 @dataclass(slots=True)
 class Result:
@@ -131,10 +135,14 @@ class Result:
         first, second = self.first, self.figure.second
         return Spread.of([value(each[second]) / value(each[first]) for each in self.rounds])
 
+    def judged_by(self, gate: Gate) -> Spread:
+        """Return the values that this goal limits."""
+        own = self.side(self.figure.second, gate.value)
+        return own if gate.is_absolute else self.ratio_of(gate.value)
+
     def meets(self, gate: Gate) -> bool:
         """Return whether the median meets this goal."""
-        own = self.side(self.figure.second, gate.value)
-        value = (own if gate.is_absolute else self.ratio_of(gate.value)).median
+        value = self.judged_by(gate).median
         return value >= gate.limit if gate.at_least else value <= gate.limit
 
     @property

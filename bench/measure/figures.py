@@ -16,6 +16,7 @@ from measure import (
     daemon_figures,
     disk_figures,
     hand_off_figures,
+    herd_figure,
     load,
     redis_figures,
     servers,
@@ -192,6 +193,7 @@ FIGURES: tuple[Figure, ...] = (
     *disk_figures.FIGURES,
     *cluster_figures.FIGURES,
     *daemon_cluster_figures.FIGURES,
+    herd_figure.FIGURE,
     *clients.figures(),
     command.FIGURE,
     _cpu_figure(

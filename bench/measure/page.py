@@ -22,7 +22,7 @@ PAGE = chart.RESULTS.relative_to(ROOT)
 README = Path("README.md")
 #: The tables that may come from a run of their own. All others share one description of the
 #: machine, and the README's claims and chart draw on them, so they are published together.
-SEPARATE = ("memory", "disk", *(it for it in table.PAGE if it.startswith("ticketingd-cluster")))
+SEPARATE = ("memory", "disk", "herd")
 
 
 @dataclass
@@ -85,27 +85,32 @@ def headline(results: Sequence[Result]) -> list[str]:
     rows = {result.figure.name: result for result in results}
 
     def times(name: str) -> str:
-        return f"{rows[name].ratio.median:.1f}"
+        ratio = rows[f"ticketingd-cluster-{name}"].ratio
+        return "about as fast" if ratio.ties_with(1) else f"{ratio.median:.1f} times as fast"
 
     def share(name: str) -> str:
-        return f"{rows[name].ratio.median:.0%}"
+        ratio = rows[name].ratio
+        return "about as much" if ratio.ties_with(1) else f"{ratio.median:.0%} as much"
 
     key = rows["contended-key"]
     waits, grants = (
         [table.number(key.side(side, value).median) for side in (OURS, key.first)]
         for value in (longest_ms, requests_per_s)
     )
+    rate = table.number(rows["ticketingd-cluster-pipelined"].side(OURS).median)
+    peak = max(it.side(OURS).most for name, it in rows.items() if "cluster-memory" in name)
     claims = (
-        f"**Compared with Redis or Valkey,** whichever does better, `ticketingd` uses"
-        f" {share('ticketingd-one')} of the CPU time per request, and `ticketing-server`"
-        f" with its compiled table {share('native-one')}. If each client sends 64 requests at a"
-        f" time, they use {share('ticketingd')} and {share('native')}.",
+        f"**Compared with etcd,** three `ticketingd` are {times('1')} for one client, and"
+        f" {times('64')} for 64. On a slower disk, they are {times('slow-1')} for one,"
+        f" and {times('slow-64')} for 64.",
+        f"**If each client sends 64 requests at a time,** the three nodes serve {rate} a second,"
+        f" and reply only once a request is on disk. That is {times('pipelined')} as one Redis or"
+        f" Valkey without a disk. No node took more than {peak:.1f} MB.",
+        f"**One `ticketingd` in memory** uses {share('ticketingd-one')} CPU time per request as"
+        f" the better of Redis and Valkey, and {share('ticketingd')} with 64 requests at a time.",
         f"**If eight clients compete for one key,** the longest wait is {waits[0]} ms, at"
         f" {grants[0]} grants a second. With the lock library {key.first}, it is {waits[1]} ms,"
         f" at {grants[1]} grants a second.",
-        f"**Compared with etcd,** three nodes serve {times('cluster-1')} times as many requests"
-        f" for one client, and {times('cluster-64')} times as many for 64. On a slower disk, the"
-        f" factors are {times('cluster-slow-1')} and {times('cluster-slow-64')}.",
     )
     items = (
         textwrap.fill(each, 140, initial_indent="- ", subsequent_indent="  ") for each in claims

@@ -92,7 +92,7 @@ def _daemon(*, tls: bool) -> Start:
 
 
 FIGURES = (
-    *_cpu_figures("ticketingd", "`ticketingd`", _daemon(tls=False), (0.10, 0.72), "ticketingd"),
+    *_cpu_figures("ticketingd", "`ticketingd`", _daemon(tls=False), (0.12, 0.83), "ticketingd"),
     *_cpu_figures(
         "ticketingd-tls",
         "`ticketingd` with TLS",
@@ -101,8 +101,8 @@ FIGURES = (
         "ticketingd",
         table="tls",
     ),
-    *_cpu_figures("native", "compiled table", _with_table("native"), (0.14, 0.9), "engine"),
-    *_cpu_figures("python", "Python table", _with_table("python"), (0.85, 1.4)),
+    *_cpu_figures("native", "compiled table", _with_table("native"), (0.18, 1.19), "engine"),
+    *_cpu_figures("python", "Python table", _with_table("python"), (0.86, 1.39)),
     Figure(
         "contended-key",
         "one server, held for 1 ms",

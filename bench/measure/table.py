@@ -22,6 +22,7 @@ from measure.figure import (
 Value = Callable[[dict[str, Any]], float]
 Cell = Callable[[Result], str]
 NONE = "–"
+TIE = ", a tie"
 
 
 def span(spread: Spread, digits: int = 2) -> str:
@@ -69,7 +70,7 @@ def _ratio(value: Value | None = None) -> Cell:
         if not result.first:
             return NONE
         ratio = result.ratio_of(value or result.figure.value)
-        return span(ratio, 3 if ratio.median < 0.2 else 2)
+        return span(ratio, 3 if ratio.median < 0.2 else 2) + TIE * ratio.ties_with(1)
 
     return cell
 
@@ -79,6 +80,8 @@ def _goal(result: Result) -> str:
         unit = gate.unit or result.figure.unit
         limit = f"{gate.limit:g} {unit}" if gate.is_absolute else f"{gate.limit:g}"
         said = "UNDECIDED" if not result.first else "met" if result.meets(gate) else "NOT MET"
+        if result.first and result.judged_by(gate).ties_with(gate.limit):
+            said += " (within the range)"
         return f"{'≥' if gate.at_least else '≤'} {limit} {said}"
 
     return ", ".join(map(verdict, result.figure.gates)) or NONE
@@ -135,6 +138,13 @@ PAGE: dict[str, dict[str, Cell]] = {
         "requests/s": _median(requests_per_s),
         "leader, peak MB": _ours(itemgetter("leader_mb")),
         "largest follower, peak MB": _ours(itemgetter("follower_mb")),
+    },
+    "herd": {
+        "the leader is killed": _title,
+        "peer": _peer,
+        "half are back, s": _both(itemgetter("half_s")),
+        "all are back, s": _both(itemgetter("last_s")),
+        "ratio of the last": _ratio(),
     },
     "pipelined": {
         "load": _title,

@@ -287,9 +287,11 @@ def kill_leader(cluster: ClusterProcesses, size: int, within_s: float) -> list[s
 
 
 @contextmanager
-def go_clients(url: str, ca: str, *flags: str) -> Iterator[subprocess.Popen[str]]:
+def go_clients(
+    url: str, ca: str, *flags: str, secret: str = SECRET
+) -> Iterator[subprocess.Popen[str]]:
     """Build and start goherd, and wait until it is ready. With `ca`, the clients use TLS."""
-    env = clean_environment() | {"TICKETING_SECRET": SECRET}
+    env = clean_environment() | {"TICKETING_SECRET": secret}
     if ca:
         url, env["TICKETING_CA_FILE"] = url.replace("ticketing:", "ticketings:"), ca
     with tempfile.TemporaryDirectory() as folder:

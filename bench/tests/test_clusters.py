@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from measure import cluster_figures, clusters, load, machine
+from measure import cluster_figures, clusters, herd_figure, load, machine
 from measure.figure import Plan, p50_ms
 from measure.servers import BenchError
 
@@ -39,4 +39,11 @@ def test_both_clusters_are_loaded_through_their_go_clients(tmp_path: Path) -> No
     for run in sides.values():
         assert run["requests"] > 0
         assert p50_ms(run) >= 2, "every request waits for a delayed sync"
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.skipif(shutil.which("go") is None, reason="no Go: https://go.dev/dl")
+def test_a_herd_is_timed_until_a_new_leader_has_confirmed_its_tickets(tmp_path: Path) -> None:
+    times = herd_figure.fail_over(Plan(sys.executable, 1, 1, tmp_path), "", clients=20)
+    assert 0 < times["half_s"] <= times["last_s"]
     assert list(tmp_path.iterdir()) == []

@@ -52,10 +52,10 @@ def test_the_ratio_is_the_median_of_the_rounds_own_ratios() -> None:
 @pytest.mark.parametrize(
     ("name", "first", "second", "met"),
     [
-        ("cluster-8", run(100), run(300), True),
-        ("cluster-8", run(100), run(299), False),
-        ("cluster-random", run(1), run(1, p50_us=400, p99_us=1200), True),
-        ("cluster-random", run(1), run(1, p50_us=400, p99_us=1300), False),
+        ("cluster-8", run(100), run(250), True),
+        ("cluster-8", run(100), run(249), False),
+        ("cluster-random", run(1), run(1, p50_us=400, p99_us=750), True),
+        ("cluster-random", run(1), run(1, p50_us=400, p99_us=760), False),
         ("lease-spread", run(1, 1.0), run(1, 1.5), True),
         ("lease-spread", run(1, 1.0), run(1, 1.6), False),
         ("durable", run(100), run(1), None),
@@ -69,6 +69,13 @@ def test_gates_decide_from_the_right_side(
     assert result(name, [(first, second)]).met is met
 
 
+def test_a_difference_within_its_own_range_is_a_tie() -> None:
+    rounds = [(run(100), run(rate)) for rate in (90, 120, 260)]
+    text = table.markdown({}, [result("cluster-8", rounds), result("cluster-64", rounds[1:])])
+    assert "| 1.20 (0.90–2.60), a tie | ≥ 2.5 NOT MET (within the range) |" in text
+    assert "| 1.90 (1.20–2.60) | ≥ 3.2 NOT MET |" in text
+
+
 def test_the_table_says_what_is_not_met() -> None:
     results = [
         result("cluster-8", [(run(100_000), run(150_000))]),
@@ -77,7 +84,7 @@ def test_the_table_says_what_is_not_met() -> None:
     text = table.markdown({"cpu": "a fast one"}, results)
     assert "- cpu: a fast one" in text
     assert "| etcd | 150,000 / 100,000 | 0.500 / 0.500 | 1.50 / 1.50 | 1.50 (1.50–1.50) |" in text
-    assert "≥ 3 NOT MET" in text
+    assert "≥ 2.5 NOT MET |" in text
     assert "≤ 1.5 met" in text
 
 

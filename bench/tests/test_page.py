@@ -24,7 +24,7 @@ FILES = (page.PAGE, page.README, page.PICTURE)
 def side(speed: float) -> dict[str, Any]:
     """Return every kind of measurement, for a side that is `speed` times as fast as the peer."""
     costs = ("server_cpu_us_per_request", "cpu_us", "cpu_ms", "mb", "idle_mb")
-    costs += ("leader_mb", "follower_mb")
+    costs += ("leader_mb", "follower_mb", "half_s", "last_s")
     return {
         **dict.fromkeys(("requests_per_s", "pairs_per_s"), 1000 * speed),
         **dict.fromkeys(costs, 1 / speed),
@@ -77,10 +77,17 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "`ticketingd` uses 25% of the CPU time" in claims
+    assert "`ticketingd` in memory** uses 25% as much CPU time" in claims
     assert "the longest wait is 2.00 ms, at 4,000 grants" in claims
-    assert "serve 4.0 times as many requests" in claims
-    assert chart.count(">4,000<") == 8
+    assert "are 4.0 times as fast for one client" in claims
+    assert chart.count(">4,000<") == 10
+
+
+def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
+    page.publish([save(root / "one.json", 1)], root)
+    claims = " ".join(texts(root)[1].split())
+    assert "are about as fast for one client" in claims
+    assert "uses about as much CPU time" in claims
 
 
 def test_a_new_run_leaves_nothing_of_the_old_one(root: Path) -> None:
@@ -99,14 +106,12 @@ def test_a_further_file_replaces_its_rows(root: Path) -> None:
 
 def test_a_run_of_some_tables_replaces_only_those(root: Path) -> None:
     before = texts(root)
-    names = [row.name for row in ROWS if row.name.startswith("ticketingd-cluster-")]
+    names = [row.name for row in ROWS if row.table == "disk"]
     page.publish([save(root / "two.json", 2, *names)], root)
     after = texts(root)
     changed = set(after[0].splitlines()) - set(before[0].splitlines())
     assert len(changed) == len(names)
-    assert any(
-        row.startswith("| three `ticketingd`, 8 callers | etcd | 2,000 /") for row in changed
-    )
+    assert all("| 2,000 / 1,000 |" in row for row in changed)
     assert after[1:] == before[1:]
 
 
@@ -121,7 +126,7 @@ def test_a_bad_file_or_page_changes_nothing(root: Path) -> None:
     before = texts(root)
     for path, error in (
         (save(root / "part.json", 2, "cluster-8"), "rows are missing.* cluster-1 cluster-64 "),
-        (save(root / "one.json", 2, "ticketingd-cluster-8"), "missing.* ticketingd-cluster-1 "),
+        (save(root / "one.json", 2, "ticketingd-disk"), "missing.* ticketingd-disk-one"),
         (save_failures(root / "killed.json", 1, "killed"), "missing.* --faults frozen cut-off "),
         (save(root / "none.json", 2, "durable"), "none of the saved rows"),
         (root / page.PAGE, "is not the JSON file of a saved run"),

@@ -24,6 +24,8 @@ RESULTS = """
 | 1 caller, slower disk | etcd | 7 / 9 | 1 |
 | 1 caller | etcd | 10 / 20 | 1 |
 | 64 callers | etcd | 100 / 10 | 1 |
+| three `ticketingd`, 1 caller | etcd | 40 / 10 | 1 |
+| three `ticketingd`, 64 callers | etcd | 200 / 20 | 1 |
 """
 
 
@@ -81,7 +83,7 @@ def test_a_mirror_fills_in_its_own_address(monkeypatch: pytest.MonkeyPatch) -> N
 def test_the_bars_follow_the_results() -> None:
     drawn = chart.draw(RESULTS)
     lengths = [float(width) for width in re.findall(r'width="([\d.]+)" height="16"', drawn)]
-    shares = (1, 0.1, 0.25, 0.5, 1, 0.1, 0.5, 0.25, 0.5, 1, 1, 0.1)
+    shares = (1, 0.1, 0.25, 0.5, 1, 0.1, 0.5, 0.25, 1, 0.25, 0.5, 1, 0.5, 0.1)
     assert lengths == pytest.approx([chart.BAR_MAX * share for share in shares], abs=0.1)
     assert "a &lt;b&gt;" in drawn
     with pytest.raises(SystemExit, match="no row"):

@@ -35,6 +35,8 @@ SERVERS = {
     "Python table": "ticketing-server",
     "compiled table": "… compiled",
 }
+#: The same for clusters. The rows of Python nodes have only the load as their name.
+CLUSTERS = {"three `ticketingd`": "ticketingd", "": "ticketing-server"}
 NOTES = (
     "Longer is faster. Each set of bars has its own scale.",
     "ticketing-server has uvloop. “Compiled” adds its optional lock table in Rust.",
@@ -67,9 +69,9 @@ class Bar:
 
 def bars(page: str, load: str) -> list[Bar]:
     """Return our servers' bars for a load, followed by the peer's best one."""
-    titles = {f"{title}, {load}": name for title, name in SERVERS.items()}
     ours, others = [], []
-    for title, name in (titles if "×" in load else {load: "Ticketing"}).items():
+    for server, name in (SERVERS if "×" in load else CLUSTERS).items():
+        title = f"{server}, {load}" if server else load
         row = re.search(rf"^\| {re.escape(title)} \| (.+?) \| ([\d,.]+) / ([\d,.]+) \|", page, re.M)
         if row is None:
             raise SystemExit(f"{RESULTS} has no row for {title}")

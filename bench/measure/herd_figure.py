@@ -1,0 +1,59 @@
+"""Measures how long a herd of clients takes to come back after the leader is killed."""
+
+from __future__ import annotations
+
+import json
+import os
+import resource
+from collections.abc import Iterator
+from functools import partial
+from operator import itemgetter
+from signal import SIGKILL
+from statistics import median
+
+from bench.soak.herd import go_clients
+from measure import clusters, daemon
+from measure.figure import OURS, Figure, Plan, Round, in_turns
+from measure.servers import BenchError
+
+CLIENTS = 9990
+PYTHON = "Python nodes"
+ROUNDS_MAX = 3
+
+
+def fail_over(plan: Plan, program: str, clients: int = CLIENTS) -> dict[str, float]:
+    """Kill a new cluster's leader while each client holds a ticket. Return when they were back."""
+    with clusters.ticketing(plan.python, plan.disk, program=program) as cluster:
+        url = f"ticketing://{','.join(cluster.addresses)}"
+        with go_clients(url, "", f"-clients={clients}", secret=clusters.SECRET) as herd:
+            assert herd.stdout is not None
+            print(file=herd.stdin, flush=True)
+            os.kill(cluster.pids[cluster.leader], SIGKILL)
+            result = json.load(herd.stdout)
+    if len(back := result["back_s"]) != clients or result["lost"]:
+        raise BenchError(f"{len(back)} of {clients} came back, and {result['lost']} lost a ticket")
+    return {"half_s": median(back), "last_s": max(back)}
+
+
+def _measure(plan: Plan) -> Iterator[Round]:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    sides = {PYTHON: partial(fail_over, plan, ""), OURS: partial(fail_over, plan, daemon.program())}
+    yield from in_turns(sides, min(plan.rounds, ROUNDS_MAX))
+
+
+FIGURE = Figure(
+    "herd",
+    f"three `ticketingd`, {CLIENTS:,} clients",
+    PYTHON,
+    OURS,
+    itemgetter("last_s"),
+    "s",
+    5,
+    at_least=False,
+    measure=_measure,
+    needs=("go", "ticketingd"),
+    on_disk=True,
+    is_absolute=True,
+    table="herd",
+)
