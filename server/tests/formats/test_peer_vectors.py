@@ -80,6 +80,7 @@ def test_the_frames_that_the_connection_handles(monkeypatch: pytest.MonkeyPatch)
     )
     peers, control, bulk = Mock(), Mock(), Mock(paused=False)
     peers.wall_ms.return_value = now_ms
+    control.transport.get_write_buffer_size.return_value = 0
     control.hello = Hello(0, 0, b"", SENDER, 0, 0, 3, True, b"", b"", (1, 1), extras=CardExtras())
     pair = Pair(peers, control, bulk)
     pair.send_identity(**body_of("identity"))
