@@ -72,15 +72,24 @@ final class DefaultExecutor implements Executor {
 
     private void work() {
         isThreadComing.set(false);
-        for (Runnable task = nextTask(); task != null; task = nextTask()) {
-            try {
-                callThread();
-            } catch (OutOfMemoryError e) {
-                // There is no further thread, so this one runs the remaining tasks too.
-            }
-            task.run();
+        while (runNextTask()) {
             Thread.interrupted(); // An interrupt of one task must not reach the next.
         }
+    }
+
+    /** This is a method of its own, so that a stand-in keeps no finished task's ticket alive. */
+    private boolean runNextTask() {
+        Runnable task = nextTask();
+        if (task == null) {
+            return false;
+        }
+        try {
+            callThread();
+        } catch (OutOfMemoryError e) {
+            // There is no further thread, so this one runs the remaining tasks too.
+        }
+        task.run();
+        return true;
     }
 
     private Runnable nextTask() {
