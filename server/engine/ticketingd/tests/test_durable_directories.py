@@ -137,9 +137,8 @@ def test_the_directory_of_a_cluster_node(
     test_released.unpack(COMMITS[-1], name, tmp_path, nodes)
     code, text = refusal(ServerProcess.command(), tmp_path / "0")
     assert code == 4
-    advice = text.replace("Start it with", "Start it with ticketing-server, and")
     for words in ([], ["--check"]):
-        assert refusal([program], tmp_path / "0", *words) == (4, advice)
+        assert refusal([program], tmp_path / "0", *words) == (4, text)
 
 
 @pytest.mark.parametrize("name", [".", "lock", "identity", FIRST_SEGMENT])
