@@ -224,6 +224,14 @@ class ServerThread(_TestServer):
         await service.stop()
 
 
+def _text_if_any(path: Path) -> str:
+    """Read a file that may not exist yet, or that a stopping server may have just removed."""
+    try:
+        return path.read_text()
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
+
+
 class ServerProcess(_TestServer):
     """A server in a separate process."""
 
@@ -289,7 +297,7 @@ class ServerProcess(_TestServer):
         process = self._started()
         ready_path = Path(self._flags.get("ready-file", self._ready_path))
         give_up_s = time.monotonic() + START_TIMEOUT_S
-        while not ready_path.exists() or not ready_path.read_text().endswith("\n"):
+        while not (text := _text_if_any(ready_path)).endswith("\n"):
             if (code := process.poll()) is not None:
                 raise ServerBroken(
                     f"the server exited with code {code} during startup:\n{self.log}"
@@ -300,7 +308,7 @@ class ServerProcess(_TestServer):
                     f"the server did not start in {START_TIMEOUT_S:.0f} s:\n{self.log}"
                 )
             time.sleep(0.01)
-        lines = ready_path.read_text().splitlines()
+        lines = text.splitlines()
         self.ready = [(name, value) for name, _, value in (s.partition("=") for s in lines)]
 
     def send_signal(self, number: signal.Signals) -> None:

@@ -6,7 +6,9 @@ server's objects. The files `test_durable_*.py` cover the latter from outside.
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
+from typing import Any
 
 import pytest
 import test_directory_advice as advice
@@ -15,10 +17,18 @@ import test_memory_guard as memory_guard
 import test_processes_cluster as processes
 import test_processes_hardship as hardship
 import test_teams
+from patience import WAIT_S
 from reference_tests import InsteadOfThread, without
 from ticketing_server.testing import ServerProcess
 
 pytestmark = pytest.mark.slow
+
+
+def status_from_metrics(server: ServerProcess) -> dict[str, Any]:
+    """Return the part of /status that these tests read, because memory mode has no such page."""
+    pattern = r'\nticketing_grants_paused_seconds{reason="(\w+)"} (\S+)'
+    ((reason, left_s),) = re.findall(pattern, server.get("/metrics", WAIT_S))
+    return {"grants_paused": {"reason": reason} if float(left_s) else None}
 
 
 @pytest.fixture(autouse=True)
@@ -26,6 +36,7 @@ def _choose_ticketingd(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [program]))
     for module in (advice, lost_data, memory_guard, processes):
         monkeypatch.setattr(module, "ServerThread", InsteadOfThread)
+    monkeypatch.setattr(lost_data, "status", status_from_metrics)
     limited = ["sh", "-c", f'ulimit -n {hardship.FILES} && exec "$@"', "sh", program]
     monkeypatch.setattr(hardship, "with_few_files", lambda: limited)
 
