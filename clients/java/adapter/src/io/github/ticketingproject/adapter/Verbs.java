@@ -11,6 +11,7 @@ import io.github.ticketingproject.TicketingException;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.adapter.Opened.Held;
 import io.github.ticketingproject.wire.ConstantsGen;
+import java.lang.ref.WeakReference;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -28,6 +29,8 @@ import java.util.concurrent.ConcurrentLinkedQueue;
  * thread and is cancelled by interrupting that thread.
  */
 final class Verbs {
+    private static final int COLLECTIONS_MAX = 100;
+
     private final Map<String, Opened> clients = new ConcurrentHashMap<>();
     private final Map<String, Held> tickets = new ConcurrentHashMap<>();
 
@@ -256,8 +259,12 @@ final class Verbs {
     }
 
     private Answer forget(Fields fields) {
-        drop(fields);
-        System.gc();
+        WeakReference<Ticket> dropped = drop(fields);
+        // The thread that delivered the ticket may not have returned yet, and still refer to it.
+        int collections = fields.has("keep") ? 1 : COLLECTIONS_MAX;
+        do {
+            System.gc();
+        } while (--collections > 0 && !dropped.refersTo(null));
         return Answer.ok();
     }
 
@@ -265,12 +272,13 @@ final class Verbs {
      * Drops the adapter's references to a ticket. This is a separate method so that no local
      * variable still references the ticket when the garbage collector runs.
      */
-    private void drop(Fields fields) {
+    private WeakReference<Ticket> drop(Fields fields) {
         Ticket ticket = held(fields).ticket();
         if (fields.word("keep", "").equals("lost")) {
             kept.add(ticket.lost());
         }
         tickets.values().removeIf(other -> other.ticket() == ticket);
+        return new WeakReference<>(ticket);
     }
 
     private Opened client(Fields fields) {
