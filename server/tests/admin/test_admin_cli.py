@@ -229,8 +229,8 @@ def test_secrets_from_file_and_environment(
     with ServerThread(admin_listen="127.0.0.1:0", admin_secret_file=str(path)) as server:
         monkeypatch.setenv(ADMIN_ADDRESS_ENV, address(server))
         assert refusal(capsys, REFUSED, "status") == (
-            "this server requires a secret for administration; try: --secret-file FILE or"
-            " TICKETING_ADMIN_SECRET"
+            "this server requires a secret for administration; try: --secret-file FILE,"
+            " TICKETING_ADMIN_SECRET_FILE or TICKETING_ADMIN_SECRET"
         )
         output(capsys, "status", "--secret-file", str(path))
         monkeypatch.setenv(SECRET_FILE_ENV, str(path))

@@ -28,8 +28,8 @@ def test_each_of_the_secrets_is_good_and_named() -> None:
 def test_a_call_without_or_with_another_secret_is_told_what_to_do() -> None:
     guard = Guard((OPS,))
     assert guard.refusal(METHOD, []) == (
-        "this server requires a secret for administration; try: --secret-file FILE or"
-        " TICKETING_ADMIN_SECRET"
+        "this server requires a secret for administration; try: --secret-file FILE,"
+        " TICKETING_ADMIN_SECRET_FILE or TICKETING_ADMIN_SECRET"
     )
     assert guard.refusal(METHOD, [("authorization", "Basic b3Bz")]) == guard.refusal(METHOD, [])
     assert guard.refusal(METHOD, metadata(NIGHT)) == (

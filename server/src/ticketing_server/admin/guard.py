@@ -37,8 +37,8 @@ class Guard:
         given = _bearer(metadata)
         if given is None:
             return (
-                "this server requires a secret for administration; try: --secret-file FILE or"
-                " TICKETING_ADMIN_SECRET"
+                "this server requires a secret for administration; try: --secret-file FILE,"
+                " TICKETING_ADMIN_SECRET_FILE or TICKETING_ADMIN_SECRET"
             )
         if not self._match(given):
             return "wrong secret; compare it with the server's --admin-secret-file"

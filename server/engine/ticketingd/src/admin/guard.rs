@@ -35,7 +35,8 @@ impl Guard {
         }
         let Some(given) = authorization.and_then(bearer) else {
             return Err(Code::Unauthenticated.because(
-                "this server requires a secret for administration; try: --secret-file FILE or TICKETING_ADMIN_SECRET",
+                "this server requires a secret for administration; try: --secret-file FILE, \
+                 TICKETING_ADMIN_SECRET_FILE or TICKETING_ADMIN_SECRET",
             ));
         };
         match self.secrets.iter().rfind(|(_, tag)| hmac::verify(&self.key, given, tag.as_ref()).is_ok()) {
