@@ -118,7 +118,8 @@ class TestDurable:
             r"its tokens are above \d+\n"
             r"it grants nothing for 3s after its start; old leases of up to 1d may still be running"
             r" then\n"
-            rf"start it: ticketing-server --data-dir {copy}\n",
+            rf"start it: ticketing-server --data-dir {copy}\n"
+            r"ticketingd takes the same flags; if the node runs as a service, start that instead\n",
             text,
         )
         assert refusal(capsys, DIRECTORY, *words).endswith("; choose a new or empty directory")
@@ -161,6 +162,7 @@ class TestDurable:
             f"\nstart it: ticketing-server --data-dir {tmp_path / 'other'} --slot 0 --cluster …"
             "\ndo this on one node only: start the other slots with empty directories, and they"
             " will join it\n"
+            "ticketingd takes the same flags; if the node runs as a service, start that instead\n"
         )
         assert refusal(capsys, USAGE, *words, "--slot", "1") == (
             "--slot must be 0 to 0 in this cluster (got 1); to change its size, use --slots"

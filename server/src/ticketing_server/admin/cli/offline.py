@@ -303,6 +303,7 @@ def _report(verb: str, founded: _Founded, path: Path, *, is_json: bool) -> str:
         f" {founded.node_id:016x} in slot {founded.slot}\n"
         f"its tokens are above {founded.replica.table.next_token - 1}\n"
         f"{_grace(founded)}\n{start}\n"
+        "ticketingd takes the same flags; if the node runs as a service, start that instead\n"
     )
 
 
