@@ -197,7 +197,7 @@ class Survey:
             if (granted := _try_acquire(connection, other)) is None:
                 row.step = "pause"
                 raise ConnectionFailedError(
-                    "the server refuses a new key, so it has paused grants after a restart or"
+                    "the server refuses a new key, so it has paused grants after a start or"
                     " restore; it is too old to say for how long"
                 )
             _release(connection, other, granted[0])

@@ -42,7 +42,7 @@ def find_conflict(
 def pause_text(seconds: float) -> str:
     """Say that the server grants nothing for this long."""
     left = math.ceil(seconds)
-    return f"the server has paused grants after a restart or restore, for another {left} s"
+    return f"the server has paused grants after a start or restore, for another {left} s"
 
 
 def _inspect(client: Client, keys: Sequence[Key]) -> dict[Key, Inspection] | None:
