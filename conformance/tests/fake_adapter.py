@@ -5,6 +5,7 @@ import sys
 import time
 
 mode = sys.argv[1] if len(sys.argv) > 1 else "good"
+warnings = 0
 for line in sys.stdin:
     number, verb, *fields = line.split()
     answer = "ok"
@@ -18,6 +19,11 @@ for line in sys.stdin:
         )
     elif verb == "leak_check":
         answer = "ok threads=1" if mode == "leak" else "ok threads=0"
+        warnings += mode == "late"
+    elif verb == "reset":
+        warnings = 0
+    elif verb == "warnings":
+        answer = f"ok count={warnings}"
     elif verb == "ping" and mode == "hang":
         time.sleep(60)
     elif verb == "ping" and mode == "dead":

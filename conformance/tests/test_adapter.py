@@ -2,16 +2,21 @@
 
 import re
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from ticketing_conformance.adapters.languages import (
+    AdapterPool,
     BadEntry,
     Language,
     load_languages,
     parse_languages,
 )
 from ticketing_conformance.adapters.process import Adapter, AdapterBroken
+from ticketing_conformance.peers.server_pool import ServerPool
+from ticketing_conformance.runner import run_case
+from ticketing_conformance.script.cases import parse_cases
 from ticketing_conformance.streams import the_spec
 
 FAKE = Path(__file__).with_name("fake_adapter.py")
@@ -83,6 +88,14 @@ def test_the_exit_code_is_told(start):
     adapter = start("exit")
     adapter.hello()
     assert adapter.stop() == 3
+
+
+def test_a_late_warning_of_a_closed_client_does_not_reach_the_next_case():
+    text = "case c\n  about x\n  warnings -> ok count=0\n"
+    (case,) = parse_cases(text, "behaviour", Path("c.case"))
+    with closing(AdapterPool()) as adapters, closing(ServerPool()) as servers:
+        outcomes = [run_case(case, language("late"), "sync", adapters, servers) for _ in range(2)]
+    assert [outcome.failure for outcome in outcomes] == ["", ""]
 
 
 def test_an_adapter_that_knows_every_verb_is_refused():

@@ -406,7 +406,9 @@ class Run:
         for name, adapter in self._used.items():
             if "no_leak_check" in self._case.flags or not adapter.alive:
                 continue
-            for verb in ("reset", "leak_check"):
+            # A closed client can still log until its threads end, which the leak check waits for.
+            # The second reset keeps those warnings out of the next case.
+            for verb in ("reset", "leak_check", "reset"):
                 answer = adapter.ask(verb)
                 left = {key: value for key, value in answer.fields.items() if value != 0}
                 if answer.status != "ok" or left:
