@@ -168,14 +168,11 @@ def test_only_a_narrow_case_gets_another_attempt(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("scale", "kind", "limit_ms", "expected"),
-    [(3, "connection", 0, 3), (1, "connection", 0, 1), (3, "connection", 10**6, 1), (3, "x", 0, 1)],
+    ("kind", "limit_ms", "expected"),
+    [("connection", 0, NARROW_ATTEMPTS), ("connection", 10**6, 1), ("x", 0, 1)],
 )
-def test_an_open_that_runs_out_of_time_gets_scale_attempts(
-    monkeypatch, scale, kind, limit_ms, expected
-):
+def test_an_open_that_runs_out_of_time_gets_further_attempts(monkeypatch, kind, limit_ms, expected):
     calls = []
-    monkeypatch.setattr(runner, "WHOLE_SCALE", scale)
     monkeypatch.setattr(runner, "CLIENT_CONNECT_TIMEOUT_MS", limit_ms)
     monkeypatch.setattr(Run, "adapter", lambda *_: calls.append("open"))
     monkeypatch.setattr(Run, "_answer", lambda *_: Answer("err", {"kind": kind}))

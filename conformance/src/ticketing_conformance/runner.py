@@ -494,6 +494,6 @@ def run_case(
             outcome.notes += notes
             return outcome
         notes.append(f"an attempt failed: {' '.join(outcome.failure.split())}")
-        attempts = WHOLE_SCALE if outcome.ran_out_of_connect_time else 1
-        if len(notes) >= (NARROW_ATTEMPTS if "narrow" in case.flags else attempts):
+        is_narrow = "narrow" in case.flags or outcome.ran_out_of_connect_time
+        if not is_narrow or len(notes) >= NARROW_ATTEMPTS:
             return outcome
