@@ -234,7 +234,7 @@ class Levels:
         daemon = f"--daemon={DAEMON}"
         suites = (f"--suite={suite}" for suite in ("identity", "mixed", *OTHER_SUITES))
         clients = harness("conformance/ticketingd-clients", daemon, "--with-server", *suites)
-        yield replace(_after_daemon(clients), slots=SLOTS - 1)
+        yield replace(_after_daemon(clients), slots=SLOTS)
         yield replace(self._pytest("slow/integrations", "integrations/tests"), builds=CLIENTS)
         yield _compatibility("clients", "clients")
         yield _after_daemon(_compatibility("ticketingd", "clients", daemon))
