@@ -424,8 +424,7 @@ export class Driver {
     this.#readFilesAgain();
     let socket: Socket;
     try {
-      const received = (data: Buffer) => this.#wireReceived(wire, data);
-      socket = openSocket(endpoint, address, this.transport, () => this.#wireMade(wire), received);
+      socket = openSocket(endpoint, address, this.transport, () => this.#wireMade(wire));
     } catch (error) {
       // Node rejected the secureContext.
       this.core.disconnected(serial, (error as Error).message, this.nowMs(), error);
@@ -443,6 +442,7 @@ export class Driver {
     this.#wires.set(serial, wire);
     this.#sockets.add(socket);
     this.#setRef(wire);
+    socket.on("data", (data: Buffer) => this.#wireReceived(wire, data));
     socket.on("drain", () => this.#wireWritable(wire));
     socket.on("error", (error) => {
       wire.failure ??= error;

@@ -6,8 +6,6 @@ import * as tls from "node:tls";
 import type { Endpoint } from "./core/urls.js";
 import type { Transport } from "./options.js";
 
-const READ_BYTES = 64 * 1024;
-
 /** Whether the endpoint's host must be resolved. */
 export function hasName(endpoint: Endpoint): boolean {
   return !endpoint.path && net.isIP(endpoint.host) === 0;
@@ -18,39 +16,17 @@ export async function addressesOf(host: string): Promise<string[]> {
   return (await dns.lookup(host, { all: true })).map(({ address }) => address);
 }
 
-/** Connects without TLS. Reading into one buffer saves an allocation and the stream's work. */
-function openPlain(
-  address: net.NetConnectOpts,
-  opened: () => void,
-  received: (data: Buffer) => void,
-): net.Socket {
-  // Other runtimes imitate `onread` only in part. With Bun, the buffer lacks the bytes.
-  if (process.versions.bun || process.versions.deno) {
-    return net.connect(address, opened).on("data", received);
-  }
-  const buffer = Buffer.allocUnsafe(READ_BYTES);
-  const callback = (length: number) => {
-    received(buffer.subarray(0, length));
-    return true;
-  };
-  return net.connect({ ...address, onread: { buffer, callback } }, opened);
-}
-
-/**
- * Starts connecting to an endpoint's address, and calls `opened` once the server is trusted. The
- * bytes that `received` gets are valid only until it returns.
- */
+/** Starts connecting to an endpoint's address, and calls `opened` once the server is trusted. */
 export function openSocket(
   endpoint: Endpoint,
   ip: string | undefined,
   { tls: source, serverName }: Transport,
   opened: () => void,
-  received: (data: Buffer) => void,
 ): net.Socket {
-  if (endpoint.path) return openPlain({ path: endpoint.path }, opened, received);
+  if (endpoint.path) return net.connect({ path: endpoint.path }, opened);
   const { host, port } = endpoint;
   const address = { host: ip ?? host, port, noDelay: true };
-  if (source === undefined) return openPlain(address, opened, received);
+  if (source === undefined) return net.connect(address, opened);
   const name = serverName ?? host;
   const options: tls.ConnectionOptions & typeof address = {
     ...address,
@@ -60,7 +36,7 @@ export function openSocket(
     checkServerIdentity: (_host, certificate) => tls.checkServerIdentity(name, certificate),
   };
   if (net.isIP(name) === 0) options.servername = name; // SNI doesn't allow IP addresses.
-  const socket = tls.connect(options).on("data", received);
+  const socket = tls.connect(options);
   socket.setNoDelay(true);
   socket.once("secureConnect", () => {
     // Bun completes some handshakes without calling checkServerIdentity.

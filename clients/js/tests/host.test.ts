@@ -151,3 +151,16 @@ test("close releases a ticket only after its holder has heard of the loss", asyn
   assert.equal(await writesBefore, 0);
   assert.ok(writes.length > 0);
 });
+
+test("the client works if a tool such as msw relays its sockets", async (t) => {
+  const connectReally = Socket.prototype.connect as (port: number, host: string) => Socket;
+  t.mock.method(Socket.prototype, "connect", function (this: Socket, [, opened]: [never, never]) {
+    const real = connectReally.call(new Socket(), server.port, "127.0.0.1");
+    this._read = () => {};
+    this._write = (data, _encoding, done) => real.write(data, done);
+    real.once("connect", opened).on("data", (data) => this.push(data));
+    return this.once("close", () => real.destroy());
+  });
+  await using client = await connect(server.url);
+  assert.equal(await client.withTicket("relayed", ({ key }) => key), "relayed");
+});
