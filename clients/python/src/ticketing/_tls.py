@@ -196,6 +196,8 @@ class Session:
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
         self.is_established = False
+        self.is_ended = False
+        """Whether the peer has sent `close_notify`. TCP may stay open after that."""
         self.decrypt(b"")
 
     def decrypt(self, data: bytes) -> bytes:
@@ -208,8 +210,9 @@ class Session:
                 self.is_established = True
             while part := self._tls.read(_READ_BYTES):
                 parts.append(part)
-        except (ssl.SSLWantReadError, ssl.SSLZeroReturnError):
-            pass
+            self.is_ended = True
+        except (ssl.SSLWantReadError, ssl.SSLZeroReturnError) as error:
+            self.is_ended = isinstance(error, ssl.SSLZeroReturnError)
         return b"".join(parts)
 
     def encrypt(self, data: bytes) -> bytes:

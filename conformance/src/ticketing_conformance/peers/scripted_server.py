@@ -10,11 +10,13 @@ import itertools
 import os
 import queue
 import socket
+import ssl
 import struct
 import sys
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from ticketing_conformance.streams import Connection
@@ -73,7 +75,7 @@ class ScriptedConnection(Connection):
     def _read(self) -> None:
         while True:
             try:
-                data = self._socket.recv(READ_BYTES)
+                data = self._receive()
             except OSError:
                 self.up.end("reset")
                 return
@@ -97,10 +99,16 @@ class ScriptedConnection(Connection):
                 time.sleep(gap_seconds)
             self.down.append(data[start:end])
             try:
-                self._socket.sendall(data[start:end])
+                self._send(data[start:end])
             except OSError:
                 self.down.end("reset")
                 return
+
+    def _receive(self) -> bytes:
+        return self._socket.recv(READ_BYTES)
+
+    def _send(self, data: bytes) -> None:
+        self._socket.sendall(data)
 
     def hold(self) -> None:
         """Buffer outgoing data until the next call to `flush`."""
@@ -136,10 +144,69 @@ class ScriptedConnection(Connection):
         self._reader.join(ACCEPT_SECONDS)
 
 
+class TlsConnection(ScriptedConnection):
+    """A scripted connection inside TLS. Its streams record the plain bytes."""
+
+    def __init__(self, number: int, sock: socket.socket, context: ssl.SSLContext) -> None:
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._lock = threading.Lock()
+        self._handshake_ended = threading.Event()
+        super().__init__(number, sock)
+
+    def _read(self) -> None:
+        super()._read()
+        self._handshake_ended.set()
+
+    def _receive(self) -> bytes:
+        while True:
+            with self._lock:
+                try:
+                    self._tls.do_handshake()
+                    self._handshake_ended.set()
+                    return self._tls.read(READ_BYTES)
+                except ssl.SSLZeroReturnError:
+                    return b""
+                except ssl.SSLWantReadError:
+                    self._send_records()
+            if not (data := super()._receive()):
+                return b""
+            with self._lock:
+                self._incoming.write(data)
+
+    def _send(self, data: bytes) -> None:
+        self._handshake_ended.wait(ACCEPT_SECONDS)
+        with self._lock:
+            self._tls.write(data)
+            self._send_records()
+
+    def _send_records(self) -> None:
+        if self._outgoing.pending:
+            self._socket.sendall(self._outgoing.read())
+
+    def close_notify(self) -> None:
+        """Send any buffered data and TLS's `close_notify` in one write, and leave TCP open."""
+        data, self._held = bytes(self._held or b""), None
+        self.down.append(data)
+        self.down.end("eof")
+        with self._lock, suppress(OSError):  # the peer may have closed the connection
+            if data:
+                self._tls.write(data)
+            with suppress(ssl.SSLWantReadError):  # the peer's own close_notify hasn't arrived
+                self._tls.unwrap()
+            self._send_records()
+
+
 class ScriptedServer:
     """A script-controlled server that listens on a loopback address or a Unix socket."""
 
-    def __init__(self, host: str = "127.0.0.1", unix_path: Path | None = None) -> None:
+    def __init__(
+        self,
+        host: str = "127.0.0.1",
+        unix_path: Path | None = None,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        self._tls = tls
         self._family = (
             socket.AF_UNIX if unix_path else socket.AF_INET6 if ":" in host else socket.AF_INET
         )
@@ -186,7 +253,10 @@ class ScriptedServer:
                 sock, _ = listener.accept()
             except OSError:
                 return
-            connection = ScriptedConnection(len(self.connections) + 1, sock)
+            number, tls = len(self.connections) + 1, self._tls
+            connection = (
+                TlsConnection(number, sock, tls) if tls else ScriptedConnection(number, sock)
+            )
             self.connections.append(connection)
             self._accepted.put(connection)
 

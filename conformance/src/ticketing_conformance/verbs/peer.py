@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import ssl
 import time
 from typing import Any
 
 from ticketing_spec.codec import Holder, Malformed, encode, encode_holders, mac
 
 from ticketing_conformance.adapters.values import as_list
-from ticketing_conformance.peers.scripted_server import ScriptedConnection, ScriptedServer
+from ticketing_conformance.peers.certificates import certificates
+from ticketing_conformance.peers.scripted_server import (
+    ScriptedConnection,
+    ScriptedServer,
+    TlsConnection,
+)
 from ticketing_conformance.script.context import (
     SECRET,
     Arguments,
@@ -135,6 +141,11 @@ class PeerVerbs:
             path = self._context.directory / f"{name}.sock"
             server = ScriptedServer(unix_path=path)
             url = f"ticketing+unix://{path}"
+        elif arguments.integer("tls", 0):
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            tls.load_cert_chain(certificates()["cert"], certificates()["key"])
+            server = ScriptedServer(tls=tls)
+            url = f"ticketings://{server.address}"
         else:
             server = ScriptedServer(arguments.text("host", "127.0.0.1"))
             url = f"ticketing://{server.address}"
@@ -299,6 +310,12 @@ class PeerVerbs:
 
     def _do_eof(self, arguments: Arguments) -> None:
         self._conversation(arguments).connection.eof()
+
+    def _do_close_notify(self, arguments: Arguments) -> None:
+        connection = self._conversation(arguments).connection
+        if not isinstance(connection, TlsConnection):
+            raise StepFailed("close_notify needs a peer that listens with tls=1")
+        connection.close_notify()
 
     def _do_reset(self, arguments: Arguments) -> None:
         self._conversation(arguments).connection.reset()

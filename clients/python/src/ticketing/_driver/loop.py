@@ -106,7 +106,7 @@ class Wire(Connection, asyncio.BufferedProtocol):
             return
         self._deliver(self.receive)
 
-    def _deliver(self, read: Callable[..., bytes | None], *arguments: bytes) -> None:
+    def _deliver(self, read: Callable[..., bytes], *arguments: bytes) -> None:
         try:
             data = read(*arguments)
         except OSError as error:
@@ -114,10 +114,10 @@ class Wire(Connection, asyncio.BufferedProtocol):
             return
         if self.unsent:
             self._write(b"")
-        if data is None:
-            self._driver.wire_failed(self, None)
-        elif data:
+        if data:
             self._driver.wire_received(self, data)
+        if self.is_ended:
+            self._driver.wire_failed(self, None)
 
     def pause_writing(self) -> None:
         self.paused = True

@@ -180,12 +180,11 @@ class ThreadDriver(Driver):
         except OSError as error:
             self._lost(connection, error)
             return
-        if data is None:
-            self._lost(connection, None)
-            return
         if data:
             self.core.receive(connection.serial, data, now_ns())
-        if connection.unsent:
+        if connection.is_ended:
+            self._lost(connection, None)
+        elif connection.unsent:
             self._send(connection, b"")
 
     def _send(self, connection: Connection, data: bytes) -> None:

@@ -24,6 +24,8 @@ class Connection:
         self.session = session
         self.is_connected = False
         self.heard = False
+        self.is_ended = False
+        """Whether the server has ended the stream, with TCP's FIN or TLS's `close_notify`."""
         self.unsent = b""
         self.events = 0
         """The events that the driver polls for."""
@@ -50,20 +52,20 @@ class Connection:
             except BlockingIOError:
                 pass
 
-    def receive(self) -> bytes | None:
-        """Return the server's next bytes, which may be none, or None at the end of the stream."""
+    def receive(self) -> bytes:
+        """Return the server's next bytes, which may be none. Check `is_ended` afterwards."""
         try:
             data = self.socket.recv(READ_BYTES)
         except BlockingIOError:
             return b""
-        if not data:
-            return None
-        return data if self.session is None else self.decrypt(data)
+        self.is_ended = not data
+        return self.decrypt(data) if data and self.session is not None else data
 
     def decrypt(self, data: bytes) -> bytes:
         """Return the plain bytes of a TLS connection, and queue the handshake's next messages."""
         assert self.session is not None
         data = self.session.decrypt(data)
+        self.is_ended = self.session.is_ended
         self.unsent += self.session.encrypt(b"")
         if data:
             self.heard = True
