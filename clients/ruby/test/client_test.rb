@@ -105,6 +105,19 @@ module Ticketing
       end
     end
 
+    def test_interrupts_at_any_moment_leave_the_client_whole
+      connect do |client|
+        kept = client.acquire("#{name}-kept")
+        100.times do |number|
+          thread = Thread.new { loop { client.acquire(name) { nil } } }
+          sleep((number % 20) / 10_000.0)
+          thread.kill.join
+        end
+        assert(patiently { client.acquire(name) { true } })
+        assert_nil kept.release
+      end
+    end
+
     # REQ-CONN-CALLERS REQ-ORDER-HANDON: 100 threads can share one client. Together they acquire and
     # release locks many times, and the counters protected by those locks lose no updates.
     def test_many_pairs_from_a_hundred_threads

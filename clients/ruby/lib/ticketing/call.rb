@@ -8,14 +8,13 @@ module Ticketing
     # interrupted.
     attr_accessor :request
     attr_writer :dropped
+    # If there is a relay, it wakes the caller, unless the call fails.
+    attr_writer :relay
     # The error, if the call has failed. Read it after {#outcome} has returned.
     attr_reader :error
 
-    # Prepares for an outcome from another thread. Call it before that thread can reach the call.
-    # With a relay, the relay wakes the caller, unless the call fails.
-    def expect(relay = nil)
-      @relay = relay
-      @signal = Thread::Queue.new unless @settled
+    def initialize
+      @signal = Thread::Queue.new
     end
 
     def dropped?
@@ -33,11 +32,11 @@ module Ticketing
 
     # Wakes the caller.
     def signal
-      @signal&.close
+      @signal.close
     end
 
     def outcome
-      @signal&.pop
+      @signal.pop
       @value
     end
   end

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # Runs the client core on a dedicated thread. Other threads post commands to a queue, or use the
-  # core with interrupts masked during a {Loan}. Interrupting a caller (with `Timeout` or
+  # Runs the client core on a dedicated thread. Other threads never access the core or the socket
+  # directly; they post commands to a queue instead. Interrupting a caller (with `Timeout` or
   # `Thread#raise`) therefore can't leave an operation half done.
   class Driver
     # The longest that the driver sleeps before checking the clock. A limit is needed because timers
@@ -33,7 +33,6 @@ module Ticketing
         post { |_, now_ns| dialled(serial, result, now_ns) }
       end
       @inbox = Thread::Queue.new
-      @loan = Loan.new(self, @core, @inbox)
       @relay = Relay.new
       @after_end = Mutex.new
       @streams = {} # The client's connection and a scout's, by serial number.
@@ -70,16 +69,10 @@ module Ticketing
     # leaves no waiter or ticket behind.
     def call(call = Call.new, &start)
       settled = false
-      allowed = Loan.allowed?
-      unless allowed && @loan.open && @loan.use(call) { |now_ns| begin_call(call, now_ns, &start) }
-        call.expect(allowed ? @relay : nil)
-        post do |_, now_ns|
-          @loan.note_call(allowed, now_ns)
-          begin_call(call, now_ns, &start)
-        end
-      end
+      call.relay = @relay if (relayed = Relay.allowed?)
+      post { |_, now_ns| begin_call(call, now_ns, &start) }
       value = call.outcome
-      pass_on if allowed && @relay.running?
+      pass_on if relayed && @relay.running?
       error = call.error
       settled = true
       raise error.dup, cause: error.origin || $ERROR_INFO if error
@@ -94,27 +87,6 @@ module Ticketing
     def drop(call)
       call.dropped = true
       post { |core, now_ns| core.abandon(call.request, now_ns) if call.request }
-    end
-
-    # Makes sure that a loan hides no loss from a caller who asks about a ticket.
-    def catch_up
-      return unless @loan.open && here?
-
-      post { nil } unless Loan.allowed? && @loan.use
-    end
-
-    # Hands a result to its caller. The Ticket is created here, where no interrupt can arrive, so that
-    # none is left untracked.
-    def deliver(result)
-      value = result.value
-      result.call.settle(value.is_a?(HeldTicket) ? Ticket.new(self, value) : value, result.error)
-    end
-
-    # Fails calls that the core may have no record of, and therefore can't fail when it shuts down.
-    def failed(error, calls)
-      @out_of_memory = error.is_a?(NoMemoryError)
-      text = @out_of_memory ? 'ran out of memory during the call' : "failed: #{error.class}: #{error.message}"
-      calls.each { |call| call.settle(nil, ClosedError.new("the client #{text}")) }
     end
 
     # Waits for the thread to exit after the core has been closed.
@@ -156,9 +128,15 @@ module Ticketing
       call.request = yield(@core, call, now_ns) unless call.dropped?
     rescue Error => e
       call.settle(nil, e)
-    rescue NoMemoryError => e
-      failed(e, [call])
+    rescue NoMemoryError
+      fail_for_memory([call])
       raise
+    end
+
+    # Fails calls that the core may have no record of, and therefore can't fail when it shuts down.
+    def fail_for_memory(calls)
+      @out_of_memory = true
+      calls.each { |call| call.settle(nil, ClosedError.new('the client ran out of memory during the call')) }
     end
 
     def carry_out_order(order)
@@ -228,9 +206,6 @@ module Ticketing
       @relay.keep_going(now_ns)
       return unless @inbox.empty?
 
-      own = @streams[@core.link.serial] if @streams.size == 1 && !@exiting && !@relay.due_ns
-      return lend(@core.link.serial, own) if own && @loan.due?(own, now_ns)
-
       left_ns = [@core.next_ns, @relay.due_ns || NEVER].min - now_ns
       seconds = left_ns.clamp(0, LONGEST_SLEEP_NS) / 1_000_000_000.0 if left_ns != NEVER
       seconds = EXITING_SLEEP_S if @exiting
@@ -239,24 +214,10 @@ module Ticketing
         seconds = 0 if stream.pending?
         writers = [*writers, stream.socket] unless stream.unsent.empty?
       end
-      sleep_on(@readers, writers, seconds)
+      readable, = Thread.handle_interrupt(IMMEDIATE) { IO.select(@readers, writers, nil, seconds) }
+      @wake_reader.read_nonblock(WAKES_MAX, exception: false) if readable&.include?(@wake_reader)
     ensure
       @sleep = nil
-    end
-
-    # Returns whether the thread was woken through its pipe.
-    def sleep_on(readers, writers, seconds)
-      readable, = Thread.handle_interrupt(IMMEDIATE) { IO.select(readers, writers, nil, seconds) }
-      readable&.include?(@wake_reader) && @wake_reader.read_nonblock(WAKES_MAX, exception: false)
-    end
-
-    # Leaves the connection to the callers for a while, and then does what they have left undone.
-    def lend(serial, stream)
-      failure = @loan.lend(serial, stream) { |seconds| sleep_on([@wake_reader], nil, seconds) }
-      carry_out
-      return unless @streams.key?(serial)
-
-      failure ? gone(serial, failure) : read(serial, stream)
     end
 
     # Executes the actions (effects) requested by the core.
@@ -265,8 +226,8 @@ module Ticketing
       until (effects = @core.effects).empty?
         effects.each { |effect| carry_out_effect(effect) }
       end
-    rescue NoMemoryError => e
-      failed(e, effects.to_a.grep(Effects::Settled).map(&:call))
+    rescue NoMemoryError
+      fail_for_memory(effects.to_a.grep(Effects::Settled).map(&:call))
       raise
     end
 
@@ -281,6 +242,13 @@ module Ticketing
       when Effects::Disconnect then let_go(effect.serial)
       when Effects::CoreClosed then @over = true
       end
+    end
+
+    # Hands a result to its caller. The Ticket is created here, where no interrupt can arrive, so that
+    # none is left untracked.
+    def deliver(result)
+      value = result.value
+      result.call.settle(value.is_a?(HeldTicket) ? Ticket.new(self, value) : value, result.error)
     end
 
     # Connection handling.

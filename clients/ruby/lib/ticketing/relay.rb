@@ -10,6 +10,12 @@ module Ticketing
     PATIENCE_NS = 2_000_000
     private_constant :PATIENCE_NS
 
+    # Whether the current thread can take part. On the main thread, a trap could raise half way, and a
+    # fiber may have to wait long for its turn.
+    def self.allowed?
+      Thread.current != Thread.main && !Fiber.scheduler
+    end
+
     # When the driver has to call {#keep_going} again, or nil.
     attr_reader :due_ns
 
@@ -27,7 +33,7 @@ module Ticketing
       @due_ns && !@calls.empty?
     end
 
-    # Wakes the next caller. Not for the main thread, on which a trap could raise half way.
+    # Wakes the next caller.
     def pass
       Thread.handle_interrupt(Driver::DEFERRED) { wake_next } unless @calls.empty?
     end

@@ -54,7 +54,6 @@ module Ticketing
 
     # @return [Float] the seconds left on the lease, or 0 if the ticket is no longer held
     def remaining
-      @driver.catch_up
       return 0.0 unless @held.held?
 
       [0, @held.expires_ns - Clock.now_ns].max / 1_000_000_000.0
@@ -68,7 +67,6 @@ module Ticketing
 
     # @return [Boolean] whether the ticket has been lost, as far as this client knows
     def lost?
-      @driver.catch_up
       @held.lost?(Clock.now_ns)
     end
 
@@ -90,7 +88,7 @@ module Ticketing
       raise_unless_here
       over = @driver.call do |core, call, now_ns|
         call.settle(core.tickets.lose_if_over(@held, now_ns), nil)
-        core.tickets.listen(@held, [block, self]) if @held.held?
+        @held.listeners << [block, self] if @held.held?
         nil
       end
       block.call(lost_reason) if over

@@ -29,12 +29,6 @@ module Ticketing
       @io.read_nonblock(READ_BYTES, @buffer, exception: false)
     end
 
-    # Writes bytes to an idle stream.
-    def write(data)
-      @unsent = data
-      flush
-    end
-
     # Writes as much as the socket takes. A failure is not reported until the next read, because a
     # final message from the server may still be waiting to be read.
     def flush
@@ -51,11 +45,6 @@ module Ticketing
     # Whether the TLS layer has buffered decrypted bytes, which `IO.select` can't detect.
     def pending?
       @tls&.pending&.positive?
-    end
-
-    # Whether no bytes are buffered in either direction.
-    def idle?
-      @unsent.empty? && !(@tls && pending?)
     end
 
     # Shuts the connection down, even if a forked child still has a copy of the socket.

@@ -8,7 +8,7 @@ module Ticketing
   # The client's state machine, which does no I/O. It takes received bytes and the current time as
   # input. It produces actions for the driver, bytes to send and the next deadline.
   #
-  # Use it from one thread at a time. After each call, perform the actions in {#effects} and send the
+  # Use it from one thread only. After each call, perform the actions in {#effects} and send the
   # bytes from {#take_output}. Call {#on_time} when the clock reaches {#next_ns}.
   class Core
     include Constants
@@ -34,19 +34,6 @@ module Ticketing
       taken = @effects
       @effects = [] unless taken.empty?
       taken
-    end
-
-    # Removes and yields the pending effects as long as they are results of calls. Returns whether
-    # no effect is left.
-    def take_results
-      yield @effects.shift while !@effects.empty? && @effects[0].is_a?(Effects::Settled)
-      @effects.empty?
-    end
-
-    # Whether the client is connected, has no deadline before the given time, and has no block to call
-    # if a ticket is lost.
-    def calm_until?(end_ns)
-      @link.ready? && !@closed_because && !@settings.observed && !@tickets.listened_to? && @deadlines.next_ns >= end_ns
     end
 
     def next_ns

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # The core's record of a granted lock. Only the core modifies this record. Programs access it
-  # through a {Ticket}.
+  # The core's record of a granted lock. Only the client's thread modifies this record. Programs
+  # access it through a {Ticket}.
   class HeldTicket
     include Constants
     include Alarm
@@ -82,17 +82,6 @@ module Ticketing
       @core = core
       @held = {}
       @expired = {}
-      @listeners = 0
-    end
-
-    def listen(ticket, listener)
-      ticket.listeners << listener
-      @listeners += 1
-    end
-
-    # Whether any ticket has a block to call when it is lost.
-    def listened_to?
-      @listeners.positive?
     end
 
     # Whether one ticket has held one of a request's keys ever since the request was made.
@@ -343,7 +332,6 @@ module Ticketing
       return if ticket.listeners.empty?
 
       @core.emit(Effects::TicketLost.new(ticket.listeners, ticket.lost_reason)) if state == :lost
-      @listeners -= ticket.listeners.size
       ticket.listeners = []
     end
 
