@@ -2,40 +2,17 @@ package io.github.ticketingproject;
 
 import java.io.Closeable;
 import java.io.IOException;
-import java.nio.ByteBuffer;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
 
 /** A connection or connection attempt. Any thread can abort it at any time without blocking. */
 final class Attempt {
     private static final Closeable GIVEN_UP = () -> {};
-    private static final int READ_BYTES = 32 * 1024;
 
     private final long serial;
     private final AtomicReference<Closeable> socket = new AtomicReference<>();
 
-    /** Held by the thread that reads, which also owns the buffer. */
-    final Lock reading = new ReentrantLock();
-
-    final byte[] buffer = new byte[READ_BYTES];
-
     /** What the reading thread must write before it reads on: a scout's hello. */
     byte[] answer;
-
-    /** The stream, if threads other than the reader and the writer may use it. */
-    volatile ChannelStream shared;
-
-    // The driver's lock guards the next three fields.
-
-    /** Whether the writer thread has finished all the writes that it was given. */
-    boolean isWriterIdle;
-
-    /** Whether nothing has been written since bytes last arrived. */
-    boolean isAnswered;
-
-    /** The rest of a caller's write, which the writer thread must write before anything else. */
-    ByteBuffer unsent;
 
     Attempt(long serial) {
         this.serial = serial;

@@ -5,19 +5,14 @@ import io.github.ticketingproject.core.Failure;
 import java.io.EOFException;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
-import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
-import java.util.function.BooleanSupplier;
 
 /**
  * Runs the driver's sockets. The client's connection has a reader thread and a writer thread, and a
  * scout has one thread. The driver calls the methods with its lock held, which guards the fields.
- *
- * <p>A hand-off between threads costs more than the core's work for a call, so {@link #send} and
- * {@link #standIn} let other threads use a {@link ChannelStream} too.
  */
 final class Connections {
     /** What a thread does with its socket, until that ends. */
@@ -26,13 +21,15 @@ final class Connections {
         void run() throws IOException;
     }
 
+    private static final int READ_BYTES = 32 * 1024;
+
     private final Driver driver;
     private final Transport transport;
     private final Log log;
     private final Lock lock;
     private final Condition outputReady;
     private final List<Thread> threads = new ArrayList<>();
-    private volatile Attempt own;
+    private Attempt own;
     private Attempt scout;
 
     Connections(Driver driver, Lock lock, Transport transport, Log log) {
@@ -48,42 +45,8 @@ final class Connections {
         return new ArrayList<>(threads);
     }
 
-    /**
-     * Sends the core's output. The calling thread writes the first output after a reply itself,
-     * without blocking. Further output goes to the writer thread, which batches it.
-     */
-    void send() {
-        Attempt mine = own;
-        if (mine != null && mine.shared != null && mine.isWriterIdle && mine.isAnswered) {
-            mine.isWriterIdle = false;
-            mine.isAnswered = false;
-            mine.unsent = driver.takeOutput();
-            try {
-                mine.shared.offer(mine.unsent);
-            } catch (IOException e) {
-                // The writer thread meets the same failure.
-            }
-            if (!mine.unsent.hasRemaining()) {
-                mine.unsent = null;
-                mine.isWriterIdle = true;
-                return;
-            }
-        }
+    void wakeWriter() {
         outputReady.signalAll();
-    }
-
-    /**
-     * Lets an idle thread read for a short time, or until its reading has produced work. Unlike the
-     * other methods, this one is called without the driver's lock.
-     */
-    void standIn(int seat, BooleanSupplier hasWork) {
-        Attempt mine = own;
-        ChannelStream stream = mine == null ? null : mine.shared;
-        if (stream != null) {
-            ChannelStream.Reading reading =
-                    () -> !(readOnce(mine, stream) && hasWork.getAsBoolean());
-            run(mine, () -> stream.standIn(seat, reading));
-        }
     }
 
     void resolve(long serial, String host) {
@@ -100,7 +63,7 @@ final class Connections {
     void scout(long serial, Endpoint endpoint, String address) {
         Attempt next = new Attempt(serial);
         scout = next;
-        start("ticketing-scout", next, () -> runScout(next, endpoint, address));
+        start("ticketing-scout", next, () -> read(next, transport.open(endpoint, address, next)));
     }
 
     void sendAsScout(byte[] hello) {
@@ -160,54 +123,31 @@ final class Connections {
 
     private void runOwn(Attempt mine, Endpoint endpoint, String address) throws IOException {
         byte[] secret = transport.secret();
-        try (Stream stream = transport.open(endpoint, address, mine)) {
-            Runnable writer = () -> write(mine, stream);
-            driver.enter(
-                    (core, nowNs) -> {
-                        core.connected(mine.serial(), secret);
-                        threads.add(driver.startWorker("ticketing-write", writer));
-                        return null;
-                    });
-            mine.shared = stream instanceof ChannelStream channel ? channel : null;
-            read(mine, stream);
-        }
-    }
-
-    private void runScout(Attempt mine, Endpoint endpoint, String address) throws IOException {
-        try (Stream stream = transport.open(endpoint, address, mine)) {
-            read(mine, stream);
-        }
+        Stream stream = transport.open(endpoint, address, mine);
+        driver.enter(
+                (core, nowNs) -> {
+                    core.connected(mine.serial(), secret);
+                    threads.add(driver.startWorker("ticketing-write", () -> write(mine, stream)));
+                    return null;
+                });
+        read(mine, stream);
     }
 
     private void read(Attempt mine, Stream stream) throws IOException {
-        while (true) {
-            stream.awaitInput();
-            readOnce(mine, stream);
+        byte[] buffer = new byte[READ_BYTES];
+        for (int count = stream.read(buffer); count >= 0; count = stream.read(buffer)) {
+            int length = count;
+            driver.enter(
+                    (core, nowNs) -> {
+                        core.receive(mine.serial(), buffer, length, nowNs);
+                        return null;
+                    });
             if (mine.answer != null) {
-                stream.write(ByteBuffer.wrap(mine.answer));
+                stream.write(mine.answer);
                 mine.answer = null;
             }
         }
-    }
-
-    /** Passes the available bytes to the core, and returns whether there were any. */
-    private boolean readOnce(Attempt mine, Stream stream) throws IOException {
-        mine.reading.lock();
-        try {
-            int length = stream.read(mine.buffer);
-            if (length < 0) {
-                throw new EOFException();
-            }
-            return length > 0
-                    && driver.enter(
-                            (core, nowNs) -> {
-                                mine.isAnswered = true;
-                                core.receive(mine.serial(), mine.buffer, length, nowNs);
-                                return true;
-                            });
-        } finally {
-            mine.reading.unlock();
-        }
+        throw new EOFException();
     }
 
     /** Notifies the core that a connection or connection attempt has ended. */
@@ -226,7 +166,7 @@ final class Connections {
      */
     private void write(Attempt mine, Stream stream) {
         try {
-            for (ByteBuffer output = nextOutput(mine); output != null; output = nextOutput(mine)) {
+            for (byte[] output = nextOutput(mine); output != null; output = nextOutput(mine)) {
                 stream.write(output);
             }
         } catch (IOException e) {
@@ -238,15 +178,12 @@ final class Connections {
      * Blocks until there are bytes to write, and returns them. Returns null once the connection has
      * been abandoned.
      */
-    private ByteBuffer nextOutput(Attempt mine) {
+    private byte[] nextOutput(Attempt mine) {
         lock.lock();
         try {
             while (own == mine) {
-                ByteBuffer output = mine.unsent != null ? mine.unsent : driver.takeOutput();
-                mine.isWriterIdle = output == null;
+                byte[] output = driver.takeOutput();
                 if (output != null) {
-                    mine.unsent = null;
-                    mine.isAnswered = false;
                     return output;
                 }
                 outputReady.awaitUninterruptibly();

@@ -12,7 +12,6 @@ import io.github.ticketingproject.wire.ConstantsGen;
 import java.lang.System.Logger.Level;
 import java.lang.ref.Reference;
 import java.lang.ref.ReferenceQueue;
-import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
@@ -20,7 +19,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 
 /**
@@ -70,7 +68,7 @@ final class Driver implements Effects {
 
     private final Deliveries deliveries = new Deliveries(this::crashed);
     private final ReferenceQueue<Ticket> forgotten = new ReferenceQueue<>();
-    private final Executor callbacks = new DefaultExecutor(this::standIn);
+    private final Executor callbacks = new DefaultExecutor();
     private final Thread timer = newThread("ticketing-time", this::runTimer);
     private final Thread exitHook = newThread("ticketing-exit", this::beforeExit);
 
@@ -103,14 +101,6 @@ final class Driver implements Effects {
     /** Returns an executor that never blocks, and that the program's own work can't occupy. */
     Executor callbacks() {
         return callbacks;
-    }
-
-    private void standIn(int seat, BooleanSupplier hasWork) {
-        try {
-            connections.standIn(seat, hasWork);
-        } catch (Throwable e) {
-            crashed(e);
-        }
     }
 
     /** Starts a thread whose death is a crash of the client. */
@@ -154,7 +144,7 @@ final class Driver implements Effects {
             long nowNs = readClock();
             T result = entry.enter(core, nowNs);
             if (core.hasOutput()) {
-                connections.send();
+                connections.wakeWriter();
             }
             arm(nowNs);
             return result;
@@ -171,14 +161,14 @@ final class Driver implements Effects {
     }
 
     /** Returns the bytes to write, or null if there are none. The caller must hold the lock. */
-    ByteBuffer takeOutput() {
+    byte[] takeOutput() {
         if (!core.hasOutput()) {
             return null;
         }
         long nowNs = readClock();
         byte[] output = core.takeOutput(nowNs);
         arm(nowNs); // A request to a leader starts the wait for an early ping.
-        return ByteBuffer.wrap(output);
+        return output;
     }
 
     /** Starts a call, and returns its request. */

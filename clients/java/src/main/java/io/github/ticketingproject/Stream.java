@@ -1,28 +1,24 @@
 package io.github.ticketingproject;
 
-import java.io.Closeable;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.Socket;
 import java.nio.ByteBuffer;
+import java.nio.channels.SocketChannel;
 
 /** A connection's byte stream. One thread reads from it while another writes to it. */
-interface Stream extends Closeable {
-    /** Waits until there may be bytes to read, unless {@link #read} itself waits for them. */
-    default void awaitInput() throws IOException {}
-
-    /** Reads the available bytes. Returns their number, or -1 at the end of the stream. */
+interface Stream {
+    /**
+     * Reads the available bytes, blocking until there is at least one. Returns the number read, or
+     * -1 at the end of the stream.
+     */
     int read(byte[] buffer) throws IOException;
 
-    /** Writes all the remaining bytes of a wrapped array. */
-    void write(ByteBuffer bytes) throws IOException;
+    /** Writes all the bytes. */
+    void write(byte[] bytes) throws IOException;
 
-    /** Frees what {@link Attempt#giveUp} leaves open. The reader thread calls it as it ends. */
-    @Override
-    default void close() throws IOException {}
-
-    /** Wraps a blocking socket, which TLS and proxies need. */
+    /** Wraps a TCP connection, with or without TLS. */
     static Stream of(Socket socket) throws IOException {
         InputStream input = socket.getInputStream();
         OutputStream output = socket.getOutputStream();
@@ -33,9 +29,27 @@ interface Stream extends Closeable {
             }
 
             @Override
-            public void write(ByteBuffer bytes) throws IOException {
-                output.write(bytes.array(), bytes.position(), bytes.remaining());
+            public void write(byte[] bytes) throws IOException {
+                output.write(bytes);
                 output.flush();
+            }
+        };
+    }
+
+    /** Wraps a Unix socket. */
+    static Stream of(SocketChannel channel) {
+        return new Stream() {
+            @Override
+            public int read(byte[] buffer) throws IOException {
+                return channel.read(ByteBuffer.wrap(buffer));
+            }
+
+            @Override
+            public void write(byte[] bytes) throws IOException {
+                ByteBuffer left = ByteBuffer.wrap(bytes);
+                while (left.hasRemaining()) {
+                    channel.write(left);
+                }
             }
         };
     }

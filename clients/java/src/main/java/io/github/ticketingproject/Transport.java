@@ -6,13 +6,9 @@ import java.io.IOException;
 import java.net.ConnectException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
-import java.net.Proxy;
-import java.net.ProxySelector;
 import java.net.Socket;
 import java.net.SocketException;
 import java.net.StandardProtocolFamily;
-import java.net.URI;
-import java.net.URISyntaxException;
 import java.net.UnixDomainSocketAddress;
 import java.net.UnknownHostException;
 import java.nio.channels.SocketChannel;
@@ -73,43 +69,14 @@ final class Transport {
             SocketChannel channel = SocketChannel.open(StandardProtocolFamily.UNIX);
             attempt.hold(channel);
             channel.connect(UnixDomainSocketAddress.of(endpoint.path()));
-            return new ChannelStream(channel, attempt);
-        }
-        InetSocketAddress target =
-                new InetSocketAddress(InetAddress.getByName(address), endpoint.port());
-        if (tls == null && !mayUseProxy(target)) {
-            SocketChannel channel = SocketChannel.open();
-            attempt.hold(channel);
-            channel.socket().connect(target); // Unlike the channel, it throws only IOExceptions.
-            channel.socket().setTcpNoDelay(true);
-            return new ChannelStream(channel, attempt);
+            return Stream.of(channel);
         }
         SSLSocketFactory sockets = tls == null ? null : tls.get();
         Socket socket = new Socket();
         attempt.hold(socket);
-        socket.connect(target);
+        socket.connect(new InetSocketAddress(InetAddress.getByName(address), endpoint.port()));
         socket.setTcpNoDelay(true);
         return Stream.of(sockets == null ? socket : speakTls(sockets, socket, endpoint));
-    }
-
-    /** Only a {@link Socket} follows the program's settings for a SOCKS proxy. */
-    private static boolean mayUseProxy(InetSocketAddress target) {
-        ProxySelector proxies = ProxySelector.getDefault();
-        try {
-            URI uri =
-                    new URI(
-                            "socket",
-                            null,
-                            target.getHostString(),
-                            target.getPort(),
-                            null,
-                            null,
-                            null);
-            return proxies != null
-                    && proxies.select(uri).stream().anyMatch(one -> one.type() == Proxy.Type.SOCKS);
-        } catch (URISyntaxException | RuntimeException e) {
-            return true;
-        }
     }
 
     private SSLSocket speakTls(SSLSocketFactory sockets, Socket socket, Endpoint endpoint)

@@ -1,10 +1,7 @@
 package io.github.ticketingproject;
 
-import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.lang.ref.WeakReference;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Phaser;
@@ -20,7 +17,7 @@ class ExecutorTest {
     @Test
     void tasksThatBlockHoldUpNoOthers() throws Exception {
         int tasks = 20;
-        Executor executor = new DefaultExecutor((seat, hasWork) -> {});
+        Executor executor = new DefaultExecutor();
         Phaser allStarted = new Phaser(tasks);
         CountDownLatch ended = new CountDownLatch(tasks);
         for (int i = 0; i < tasks; i++) {
@@ -78,33 +75,6 @@ class ExecutorTest {
             client.pingAsync().get(TestServer.PATIENCE_S, TimeUnit.SECONDS);
             client.pingAsync().get(TestServer.PATIENCE_S, TimeUnit.SECONDS);
         }
-    }
-
-    /** REQ-TICKET-REACH: a finished task may refer to a ticket that the program has dropped. */
-    @Test
-    void aStandInKeepsNoFinishedTask() throws Exception {
-        CompletableFuture<Void> reads = new CompletableFuture<>();
-        CompletableFuture<Void> leaves = new CompletableFuture<>();
-        DefaultExecutor executor =
-                new DefaultExecutor(
-                        (seat, hasWork) -> {
-                            reads.complete(null);
-                            leaves.join();
-                        });
-        try {
-            WeakReference<Runnable> task = runOneTask(executor);
-            reads.join();
-            System.gc();
-            assertNull(task.get());
-        } finally {
-            leaves.complete(null);
-        }
-    }
-
-    private static WeakReference<Runnable> runOneTask(DefaultExecutor executor) {
-        Runnable task = new CountDownLatch(1)::countDown;
-        executor.execute(task);
-        return new WeakReference<>(task);
     }
 
     @Test

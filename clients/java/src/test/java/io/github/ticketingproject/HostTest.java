@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.abort;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.github.ticketingproject.TicketingException.Kind;
 import java.net.BindException;
@@ -53,6 +54,12 @@ class HostTest {
     void aBusyCommonPoolDelaysNoLoss() throws Exception {
         String url = TestServer.shared().url();
         assertEquals("CLOSED", Programs.run("busy-pool", url, "-XX:ActiveProcessorCount=4"));
+    }
+
+    @Test
+    void aConnectionUsesOneFileDescriptor() throws Exception {
+        assumeTrue(Files.isDirectory(Path.of("/dev/fd")), "this system has no /dev/fd");
+        assertEquals("1", Programs.run("descriptors", TestServer.shared().url()));
     }
 
     @Test

@@ -2,8 +2,11 @@ package io.github.ticketingproject;
 
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.File;
+import java.lang.ref.Reference;
 import java.lang.reflect.Field;
 import java.net.URI;
+import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
@@ -47,6 +50,8 @@ final class Programs {
         switch (arguments[0]) {
             case "busy-pool" -> busyPool(client);
             case "full-heap" -> fullHeap(client);
+            case "full-direct-memory" -> fullDirectMemory(client);
+            case "descriptors" -> descriptors(arguments[1]);
             case "ping" -> {
                 client.ping();
                 System.out.println("answered");
@@ -107,6 +112,34 @@ final class Programs {
                 slots /= 8;
             }
         }
+    }
+
+    /** Makes a thread's first call while no direct buffer can be allocated. */
+    private static void fullDirectMemory(TicketingClient client) throws Exception {
+        Ticket ticket = client.acquire("full-direct-memory");
+        List<ByteBuffer> buffers = new ArrayList<>();
+        for (int bytes = 1 << 16; bytes > 0; ) {
+            try {
+                buffers.add(ByteBuffer.allocateDirect(bytes));
+            } catch (OutOfMemoryError e) {
+                bytes /= 256;
+            }
+        }
+        FutureTask<Boolean> call = new FutureTask<>(() -> client.tryAcquire("other").isPresent());
+        Driver.startThread("caller", call);
+        System.out.println("acquired " + call.get() + ", lost " + ticket.lostReason().isPresent());
+        Reference.reachabilityFence(buffers);
+    }
+
+    /** Prints the descriptors per client. Rounding hides those that the JVM opens meanwhile. */
+    private static void descriptors(String url) throws Exception {
+        int clients = 10;
+        File open = new File("/dev/fd");
+        int before = open.list().length;
+        for (int i = 0; i < clients; i++) {
+            TicketingClient.builder().url(url).build().pingAsync().get();
+        }
+        System.out.println(Math.round((open.list().length - before) / (double) clients));
     }
 
     /** Uses a ticket in a shutdown hook that outlasts the client's own. */

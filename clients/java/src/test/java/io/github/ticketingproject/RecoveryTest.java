@@ -78,6 +78,17 @@ class RecoveryTest {
         }
     }
 
+    @Test
+    @Tag("slow")
+    void aCallingThreadNeedsNoDirectMemory() throws Exception {
+        try (TestServer server = new TestServer()) {
+            assertEquals(
+                    "acquired true, lost false",
+                    Programs.run(
+                            "full-direct-memory", server.url(), "-XX:MaxDirectMemorySize=256k"));
+        }
+    }
+
     /** REQ-HOST-STALL: nothing of the client runs while its lock is held, as in a long pause. */
     @Test
     @Tag("slow")
