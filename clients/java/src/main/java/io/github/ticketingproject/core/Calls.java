@@ -25,7 +25,7 @@ final class Calls {
         checkOpen();
         int limit = terms.wireLimit();
         byte op = sent.size() > 1 ? OP_ACQUIRE_SET : limit == 1 ? OP_ACQUIRE : OP_ACQUIRE_LIMITED;
-        Request request = new Request(op, call, nowNs);
+        Request request = new Request(op, call, nowNs, core.stalls);
         request.keys = sent;
         request.shownKeys = shown;
         request.apply(terms.over(core.settings.defaults()));
@@ -71,7 +71,7 @@ final class Calls {
     Request adopt(String text, Terms terms, Call call, long nowNs) {
         Reference reference = Reference.parse(text);
         checkOpen();
-        Request request = new Request(OP_EXTEND, call, nowNs);
+        Request request = new Request(OP_EXTEND, call, nowNs, core.stalls);
         request.purpose = Request.Purpose.ADOPTING;
         request.token = reference.token();
         request.keys = List.of(reference.key());
@@ -88,7 +88,7 @@ final class Calls {
     Request inspect(Key key, Consumer<Inspection> answer, Call call, long nowNs) {
         Key sent = Arguments.prefixed(core.settings.keyPrefix(), key);
         checkOpen();
-        Request request = new Request(OP_INSPECT, call, nowNs);
+        Request request = new Request(OP_INSPECT, call, nowNs, core.stalls);
         request.answer = answer;
         request.id = core.requests.takeId();
         request.frame = Frames.inspect(request.id, sent.toBytes());
@@ -100,7 +100,7 @@ final class Calls {
     /** Checks that the server responds. */
     Request ping(Call call, long nowNs) {
         checkOpen();
-        Request request = new Request(OP_PING, call, nowNs);
+        Request request = new Request(OP_PING, call, nowNs, core.stalls);
         request.id = core.requests.takeId();
         request.frame = Frames.ping(request.id);
         setReplyBound(request);

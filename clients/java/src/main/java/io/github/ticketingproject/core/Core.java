@@ -26,6 +26,7 @@ public final class Core {
     final Settings settings;
     final Effects effects;
     final Deadlines deadlines = new Deadlines();
+    final Stalls stalls = new Stalls();
     final Outbox outbox = new Outbox(this);
     final Requests requests = new Requests(this);
     final Tickets tickets = new Tickets(this);
@@ -148,21 +149,15 @@ public final class Core {
 
     /**
      * Takes a time in which the client could not run off its timeouts, and leaves time to read what
-     * has arrived. Leases are unaffected.
+     * has arrived. Leases are unaffected. Each request catches up when its own alarm fires, so the
+     * cost doesn't depend on the number of calls.
      */
     public void stalled(long stallNs, long nowNs) {
-        long earliestNs = nowNs + Math.min(stallNs, CLIENT_WAIT_OVERRUN_MS * NS_PER_MS);
-        opening.stalled(stallNs);
-        for (Alarm alarm : deadlines.all()) {
-            long laterNs = Math.max(alarm.dueNs + stallNs, earliestNs);
-            if (alarm instanceof Request request) {
-                ending.postpone(request, laterNs, earliestNs);
-            } else if (alarm == link) {
-                link.postpone(laterNs, nowNs);
-            } else if (!(alarm instanceof HeldTicket)) {
-                deadlines.set(alarm, laterNs);
-            }
-        }
+        long lostNs = stalls.add(stallNs, nowNs);
+        opening.stalled(lostNs);
+        ending.stalled(lostNs);
+        link.stalled(lostNs, nowNs);
+        deadlines.postpone(scout, lostNs);
     }
 
     /** Returns whether a release or cancel request is unanswered. */

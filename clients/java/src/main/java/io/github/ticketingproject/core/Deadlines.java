@@ -3,7 +3,6 @@ package io.github.ticketingproject.core;
 import static io.github.ticketingproject.core.Alarm.NEVER;
 
 import java.util.Comparator;
-import java.util.List;
 import java.util.TreeSet;
 
 /** Keeps all deadlines in sorted order, so that the driver needs only one timer. */
@@ -31,8 +30,10 @@ final class Deadlines {
         }
     }
 
-    List<Alarm> all() {
-        return List.copyOf(alarms);
+    void postpone(Alarm alarm, long byNs) {
+        if (alarm.dueNs != NEVER) {
+            set(alarm, alarm.dueNs + byNs);
+        }
     }
 
     /** Returns the earliest deadline, or NEVER if there is none. */

@@ -18,10 +18,12 @@ import java.util.TreeMap;
 /** Handles cancellation, timeouts and client shutdown. Also tracks the shutdown deadline. */
 final class Ending extends Alarm {
     private static final Failure CLOSED = new Failure(Kind.CLOSED, "the client is closed");
+    private static final long CLOSE_TIMEOUT_NS = CLIENT_CLOSE_TIMEOUT_MS * NS_PER_MS;
 
     private final Core core;
     private List<Call> closing = new ArrayList<>();
     private boolean isClosing;
+    private long closeCalledNs;
     private Failure closedBecause;
 
     Ending(Core core) {
@@ -84,7 +86,7 @@ final class Ending extends Alarm {
     }
 
     private void cancel(Request acquire, long nowNs) {
-        Request request = new Request(OP_CANCEL, null, nowNs);
+        Request request = new Request(OP_CANCEL, null, nowNs, core.stalls);
         request.id = core.requests.takeId();
         request.acquireId = acquire.id;
         request.leaseMs = acquire.leaseMs;
@@ -99,24 +101,22 @@ final class Ending extends Alarm {
             }
             request.warnNs = NEVER;
         }
-        if (nowNs < request.boundNs) {
-            core.deadlines.set(request, Math.min(request.boundNs, request.warnNs));
+        long boundNs = core.stalls.prolong(request, request.boundNs);
+        if (nowNs < boundNs) {
+            core.deadlines.set(request, Math.min(boundNs, request.warnNs));
         } else if (request.op == OP_RELEASE) {
             core.releasing.overdue(request, nowNs);
         } else if (!request.isAcquire() || request.waitMs == WAIT_MS_TRY) {
             giveUp(request, noReply(), nowNs);
         } else if (!endWaitIfOver(request, nowNs)) {
-            core.deadlines.set(request, request.boundNs + CLIENT_WAIT_OVERRUN_MS * NS_PER_MS);
+            core.deadlines.set(request, boundNs + CLIENT_WAIT_OVERRUN_MS * NS_PER_MS);
         }
     }
 
-    /** Allows for a stall. The server times a wait for a key, so only its answer needs time. */
-    void postpone(Request request, long laterNs, long earliestNs) {
-        if (request.isAcquire() && request.waitMs != WAIT_MS_TRY) {
-            core.deadlines.set(request, Math.max(request.dueNs, earliestNs));
-        } else {
-            request.boundNs = laterNs;
-            core.deadlines.set(request, laterNs);
+    /** Prolongs a close, unless stalls have already doubled its time. */
+    void stalled(long lostNs) {
+        if (dueNs < closeCalledNs + 2 * CLOSE_TIMEOUT_NS) {
+            core.deadlines.postpone(this, lostNs);
         }
     }
 
@@ -158,7 +158,7 @@ final class Ending extends Alarm {
             return false;
         }
         long overrunNs = core.link.isReady() ? CLIENT_WAIT_OVERRUN_MS * NS_PER_MS : 0;
-        if (nowNs < request.boundNs + overrunNs) {
+        if (nowNs < core.stalls.prolong(request, request.boundNs + overrunNs)) {
             return false;
         }
         giveUp(request, waitTimeout(request, nowNs), nowNs);
@@ -234,7 +234,8 @@ final class Ending extends Alarm {
         core.opening.settle(CLOSED);
         writeOff(nowNs);
         core.hurry(nowNs);
-        core.deadlines.set(this, nowNs + CLIENT_CLOSE_TIMEOUT_MS * NS_PER_MS);
+        closeCalledNs = nowNs;
+        core.deadlines.set(this, nowNs + CLOSE_TIMEOUT_NS);
         finishCloseIfAnswered(nowNs);
     }
 

@@ -25,7 +25,7 @@ final class Extending {
      * the new request is queued behind it.
      */
     Request extend(HeldTicket ticket, long leaseMs, Call call, long nowNs) {
-        Request request = new Request(OP_EXTEND, call, nowNs);
+        Request request = new Request(OP_EXTEND, call, nowNs, core.stalls);
         request.ticket = ticket;
         request.leaseMs = leaseMs;
         Failure failure = notUsable(ticket, nowNs);
@@ -58,7 +58,7 @@ final class Extending {
     }
 
     void send(HeldTicket ticket, long leaseMs, Purpose purpose, long nowNs) {
-        Request request = new Request(OP_EXTEND, null, nowNs);
+        Request request = new Request(OP_EXTEND, null, nowNs, core.stalls);
         request.ticket = ticket;
         request.leaseMs = leaseMs;
         request.purpose = purpose;
@@ -149,7 +149,8 @@ final class Extending {
                 continue;
             }
             Failure failure = notUsable(ticket, nowNs);
-            if (failure == null && nowNs >= request.calledNs + core.settings.replyTimeoutNs()) {
+            long boundNs = request.calledNs + core.settings.replyTimeoutNs();
+            if (failure == null && nowNs >= core.stalls.prolong(request, boundNs)) {
                 String text = "an earlier extend was not answered in time";
                 failure = new Failure(Kind.CONNECTION, text);
             }

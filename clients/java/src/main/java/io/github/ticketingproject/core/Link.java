@@ -197,12 +197,12 @@ final class Link extends Alarm {
     }
 
     /** Allows for a stall. A back-off is no timeout, so it stays as it is. */
-    void postpone(long laterNs, long nowNs) {
+    void stalled(long lostNs, long nowNs) {
         if (isReady()) {
             silence.stalled(nowNs);
             setSilenceDeadline();
         } else if (exists() || state == State.RESOLVING) {
-            core.deadlines.set(this, laterNs);
+            core.deadlines.postpone(this, lostNs);
         }
     }
 

@@ -19,8 +19,8 @@ final class Opening {
         core.link.start(nowNs);
     }
 
-    void stalled(long stallNs) {
-        untilNs += stallNs;
+    void stalled(long lostNs) {
+        untilNs += lostNs;
     }
 
     boolean isUnderWay() {

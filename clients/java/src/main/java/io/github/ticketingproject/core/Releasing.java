@@ -60,7 +60,7 @@ final class Releasing {
             core.tickets.failWaiting(ticket, ticket.notHeld());
             ticket.extending = extending;
         }
-        Request request = new Request(OP_RELEASE, null, nowNs);
+        Request request = new Request(OP_RELEASE, null, nowNs, core.stalls);
         request.ticket = ticket;
         request.leaseMs = ticket.leaseMs;
         ticket.release = request;

@@ -29,6 +29,7 @@ public final class Request extends Alarm {
 
     final byte op;
     final long calledNs;
+    final long stalledBeforeNs;
     Call call;
     Purpose purpose = Purpose.CALLER;
     boolean settled;
@@ -46,7 +47,7 @@ public final class Request extends Alarm {
 
     long sentSerial;
 
-    /** The request's deadline, and the time at which to log a warning about a long wait. */
+    /** The request's deadline without stalls, and when to log a warning about a long wait. */
     long boundNs = NEVER;
 
     long warnNs = NEVER;
@@ -68,10 +69,11 @@ public final class Request extends Alarm {
     /** For an inspect request, where the answer goes. */
     Consumer<Inspection> answer;
 
-    Request(byte op, Call call, long nowNs) {
+    Request(byte op, Call call, long nowNs, Stalls stalls) {
         this.op = op;
         this.call = call;
         this.calledNs = nowNs;
+        stalledBeforeNs = stalls.totalNs();
     }
 
     boolean isAcquire() {

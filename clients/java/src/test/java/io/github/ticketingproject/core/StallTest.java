@@ -42,10 +42,10 @@ class StallTest {
 
     /** REQ-HOST-STALL */
     @Test
-    void aSilentServerStillGetsOnlyTheRestOfItsTime() {
+    void aSilentServerStillGetsOnlyTheRestOfItsTimeAndTheGrace() {
         rig = new Rig("10.0.0.1");
         stall(60_000);
-        rig.pass(1_999);
+        rig.pass(2_249);
         assertFalse(rig.opened.isSettled);
         rig.pass(1);
         assertEquals(Kind.CONNECTION, rig.opened.failure.kind());
@@ -64,6 +64,78 @@ class StallTest {
             rig.reply('A', request.id, 7L, 0);
             assertNotNull(call.ticket);
         }
+    }
+
+    /** REQ-HOST-STALL REQ-HOST-COST */
+    @Test
+    void aRequestAllowsForAStallOnlyWhenItsAlarmFires() {
+        Request ping = rig.core.ping(outcome, rig.nowNs);
+        long dueNs = ping.dueNs;
+        stall(3_000);
+        assertEquals(dueNs, ping.dueNs);
+        rig.loseConnection();
+        rig.pass(9_249);
+        assertFalse(outcome.isSettled);
+        rig.pass(1);
+        assertEquals(Kind.CONNECTION, outcome.failure.kind());
+    }
+
+    /** REQ-BOUND-REPLY */
+    @Test
+    void aStallProlongsNoLaterCall() {
+        stall(3_000);
+        rig.core.ping(outcome, rig.nowNs);
+        rig.pass(10_000);
+        assertEquals(Kind.CONNECTION, outcome.failure.kind());
+    }
+
+    /** REQ-HOST-STALL */
+    @Test
+    void anExtendThatWaitsForAnotherAllowsForAStall() {
+        HeldTicket ticket = rig.held(60_000L);
+        Request first = rig.core.extend(ticket, 60_000, new Outcome(), rig.nowNs);
+        rig.core.extend(ticket, 70_000, outcome, rig.nowNs);
+        rig.sent();
+        stall(20_000);
+        rig.reply('X', first.id, 60_000);
+        assertEquals(List.of("X 3 7 70000 k"), rig.sent());
+    }
+
+    /** REQ-BOUND-REPLY */
+    @Test
+    void aCallTimesOutInAProgramThatStallsAgainAndAgain() {
+        rig.core.ping(outcome, rig.nowNs);
+        for (int i = 0; i < 150; i++) {
+            rig.nowNs += 600 * MS;
+            rig.core.stalled(500 * MS, rig.nowNs);
+            rig.pass(0);
+        }
+        assertTrue(outcome.isSettled);
+    }
+
+    /** REQ-HOST-STALL REQ-SHUT-OFFLINE */
+    @Test
+    void closeStillReleasesAfterAStall() {
+        rig.held(null);
+        rig.loseConnection();
+        rig.core.close(outcome, rig.nowNs);
+        stall(3_000);
+        rig.welcome();
+        assertEquals(List.of("R 2 7 k"), rig.sent());
+    }
+
+    /** REQ-SHUT-BOUND */
+    @Test
+    void closeEndsInAProgramThatStallsAgainAndAgain() {
+        rig.held(null);
+        rig.loseConnection();
+        rig.core.close(outcome, rig.nowNs);
+        for (int i = 0; i < 3; i++) {
+            rig.nowNs += 1_000 * MS;
+            rig.core.stalled(990 * MS, rig.nowNs);
+            rig.pass(0);
+        }
+        assertTrue(outcome.isSettled);
     }
 
     /** REQ-HOST-STALL REQ-HOST-EXPIRED */
