@@ -74,11 +74,11 @@ namespace Ticketing.Tests
         }
 
         /// <summary>Stops the client as the driver sees it: the timer is due within a second, and comes late.</summary>
-        internal void Stall(long ms)
+        internal void Stall(long ms, long? lateMs = null)
         {
             var armedNs = Math.Min(Core.Deadlines.NextNs, NowNs + 1000 * Ms);
             NowNs += ms * Ms;
-            Core.Stalled(NowNs - armedNs, NowNs);
+            Core.Stalled(lateMs * Ms ?? NowNs - armedNs, NowNs);
             Pass(0);
         }
 

@@ -19,11 +19,11 @@ namespace Ticketing.Tests
 
         // REQ-HOST-STALL
         [Fact]
-        public void ASilentServerStillGetsOnlyTheRestOfItsTime()
+        public void ASilentServerStillGetsOnlyTheRestOfItsTimeAndTheGrace()
         {
             var rig = new Rig("192.0.2.1");
             rig.Stall(60_000);
-            rig.Pass(1999);
+            rig.Pass(2249);
             Assert.False(rig.Opened.Task.IsCompleted);
             rig.Pass(1);
             Assert.Equal(ErrorKind.Connection, Rig.Error(rig.Opened).Kind);
@@ -42,6 +42,86 @@ namespace Ticketing.Tests
             rig.Stall(20_000);
             rig.Reply("granted", ("request_id", request.Id), ("token", 7), ("waited_ms", 0));
             Assert.NotNull(Rig.Result(call));
+        }
+
+        // REQ-HOST-STALL REQ-HOST-COST
+        [Fact]
+        public void ARequestAllowsForAStallOnlyWhenItsAlarmFires()
+        {
+            var rig = new Rig();
+            var (call, request) = rig.Inspect("k");
+            var dueNs = request.DueNs;
+            rig.Stall(3000);
+            Assert.Equal(dueNs, request.DueNs);
+            rig.Pass(9249);
+            Assert.False(call.Task.IsCompleted);
+            rig.Pass(1);
+            Assert.Equal(ErrorKind.Connection, Rig.Error(call).Kind);
+        }
+
+        // REQ-BOUND-REPLY
+        [Fact]
+        public void AStallProlongsNoLaterCall()
+        {
+            var rig = new Rig();
+            rig.Stall(3000);
+            var (call, _) = rig.Inspect("k");
+            rig.Pass(10_000);
+            Assert.Equal(ErrorKind.Connection, Rig.Error(call).Kind);
+        }
+
+        // REQ-HOST-STALL
+        [Fact]
+        public void AnExtendThatWaitsForAnotherAllowsForAStall()
+        {
+            var rig = new Rig();
+            var ticket = rig.Held("k", 7, leaseMs: 60_000);
+            rig.Core.Tickets.Extend(ticket, 60_000, new Call(), rig.NowNs);
+            rig.Core.Tickets.Extend(ticket, 70_000, new Call(), rig.NowNs);
+            rig.Sent();
+            rig.Stall(20_000);
+            rig.Reply("extended", ("request_id", 2), ("lease_ms", 60_000));
+            Assert.Equal("extend 3", rig.SentText());
+        }
+
+        // REQ-BOUND-REPLY
+        [Fact]
+        public void ACallTimesOutInAProgramThatStallsAgainAndAgain()
+        {
+            var rig = new Rig();
+            var (call, _) = rig.Inspect("k");
+            for (var i = 0; i < 150; i++)
+                rig.Stall(600, lateMs: 500);
+            Assert.True(call.Task.IsCompleted);
+        }
+
+        // REQ-HOST-STALL REQ-SHUT-OFFLINE
+        [Fact]
+        public void CloseStillReleasesAfterAStall()
+        {
+            var (rig, _) = ClosingWithoutAServer();
+            rig.Stall(3000);
+            rig.Connect();
+            Assert.Equal("release 2", rig.SentText());
+        }
+
+        // REQ-SHUT-BOUND
+        [Fact]
+        public void CloseEndsInAProgramThatStallsAgainAndAgain()
+        {
+            var (rig, closed) = ClosingWithoutAServer();
+            for (var i = 0; i < 3; i++)
+                rig.Stall(1000, lateMs: 990);
+            Assert.True(closed.Task.IsCompleted);
+        }
+
+        private static (Rig, Call) ClosingWithoutAServer()
+        {
+            var (rig, closed) = (new Rig(), new Call());
+            rig.Held("k", 7);
+            rig.Lose();
+            rig.Core.Close(closed, rig.NowNs);
+            return (rig, closed);
         }
 
         // REQ-HOST-STALL REQ-HOST-EXPIRED

@@ -13,7 +13,7 @@ namespace Ticketing.Core
         /// <summary>Starts acquiring a key or a set of keys.</summary>
         internal Request Acquire(IReadOnlyCollection<LockKey> keys, Terms terms, ICall call, long nowNs)
         {
-            var request = new Request(OpAcquire, call, nowNs) { ShownKeys = Arguments.Set(keys, Settings.KeyPrefix) };
+            var request = new Request(OpAcquire, call, nowNs, Stalls) { ShownKeys = Arguments.Set(keys, Settings.KeyPrefix) };
             request.Keys = request.ShownKeys.Select(key => key.WithPrefix(Settings.KeyPrefix)).ToArray();
             terms.Over(Settings.Defaults).ApplyTo(request);
             CheckOpen();
@@ -63,7 +63,7 @@ namespace Ticketing.Core
         internal Request Adopt(string reference, Terms terms, ICall call, long nowNs)
         {
             var (token, key) = References.Parse(reference);
-            var request = new Request(OpExtend, call, nowNs) { Purpose = Purpose.ForAdopting, Token = token };
+            var request = new Request(OpExtend, call, nowNs, Stalls) { Purpose = Purpose.ForAdopting, Token = token };
             request.Keys = request.ShownKeys = new[] { key };
             terms.Over(Settings.Defaults).ApplyTo(request);
             CheckOpen();
@@ -79,7 +79,7 @@ namespace Ticketing.Core
         {
             Arguments.CheckKey(key, Settings.KeyPrefix);
             CheckOpen();
-            var request = new Request(OpInspect, call, nowNs) { Id = Requests.TakeId() };
+            var request = new Request(OpInspect, call, nowNs, Stalls) { Id = Requests.TakeId() };
             request.Keys = new[] { key.WithPrefix(Settings.KeyPrefix) };
             request.Frame = Frames.Inspect(request.Id, request.Keys[0]);
             SetReplyBound(request);
@@ -106,7 +106,7 @@ namespace Ticketing.Core
         internal Request Ping(ICall call, long nowNs)
         {
             CheckOpen();
-            var request = new Request(OpPing, call, nowNs) { Id = Requests.TakeId() };
+            var request = new Request(OpPing, call, nowNs, Stalls) { Id = Requests.TakeId() };
             request.Frame = Frames.Ping(request.Id);
             SetReplyBound(request);
             Requests.Issue(request, nowNs);

@@ -22,6 +22,7 @@ namespace Ticketing.Core
         private ICall? opening;
         private long openingUntilNs;
         private bool isClosing;
+        private long closeCalledNs;
         private string? closedBecause;
         private Exception? closedCause;
         private ulong serials;
@@ -41,6 +42,7 @@ namespace Ticketing.Core
 
         internal Settings Settings { get; }
         internal Deadlines Deadlines { get; } = new Deadlines();
+        internal Stalls Stalls { get; } = new Stalls();
         internal Requests Requests { get; }
         internal Tickets Tickets { get; }
         internal Link Link { get; }

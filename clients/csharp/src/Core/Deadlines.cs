@@ -25,8 +25,6 @@ namespace Ticketing.Core
         /// <summary>The earliest deadline.</summary>
         internal long NextNs => alarms.Count == 0 ? Never : alarms.Min!.DueNs;
 
-        internal List<Alarm> All() => new List<Alarm>(alarms);
-
         /// <summary>Sets an alarm's deadline, replacing any previous one.</summary>
         internal void Set(Alarm alarm, long dueNs)
         {
@@ -36,6 +34,12 @@ namespace Ticketing.Core
             alarm.DueNs = dueNs;
             alarm.Number = ++sets;
             alarm.IsSet = alarms.Add(alarm);
+        }
+
+        internal void Postpone(Alarm? alarm, long byNs)
+        {
+            if (alarm?.IsSet == true)
+                Set(alarm, alarm.DueNs + byNs);
         }
 
         internal void Clear(Alarm alarm)

@@ -60,7 +60,7 @@ namespace Ticketing.Core
 
         private void SendCancel(Request acquire, long nowNs)
         {
-            var request = new Request(OpCancel, null, nowNs) { AcquireId = acquire.Id, LeaseMs = acquire.LeaseMs };
+            var request = new Request(OpCancel, null, nowNs, Stalls) { AcquireId = acquire.Id, LeaseMs = acquire.LeaseMs };
             request.Id = Requests.TakeId();
             request.Frame = Frames.Cancel(request.Id, acquire.Id, acquire.Keys[0]);
             Requests.Issue(request, nowNs);
@@ -68,22 +68,15 @@ namespace Ticketing.Core
 
         /// <summary>Takes a time in which the client could not run off its timeouts, and leaves time to read what
         /// has arrived. Leases are unaffected.</summary>
+        /// <remarks>Each request catches up when its own alarm fires, so the cost doesn't depend on the number of
+        /// calls. A close is prolonged only until stalls have doubled its time.</remarks>
         internal void Stalled(long stallNs, long nowNs)
         {
-            var earliestNs = nowNs + Math.Min(stallNs, ClientWaitOverrunMs * Time.NsPerMs);
-            openingUntilNs += stallNs;
-            foreach (var alarm in Deadlines.All())
-            {
-                var laterNs = Math.Max(alarm.DueNs + stallNs, earliestNs);
-                if (alarm is Request wait && wait.IsAcquire && wait.WaitMs != WaitMsTry)
-                    Deadlines.Set(wait, Math.Max(wait.DueNs, earliestNs)); // The server times the wait itself.
-                else if (alarm is Request request)
-                    Deadlines.Set(request, request.BoundNs = laterNs);
-                else if (alarm == Link.Alarm)
-                    Link.Postpone(laterNs, nowNs);
-                else if (alarm is Scout || alarm == closeAlarm)
-                    Deadlines.Set(alarm, laterNs);
-            }
+            var lostNs = Stalls.Add(stallNs, nowNs);
+            openingUntilNs += lostNs;
+            Link.Stalled(lostNs, nowNs);
+            if (closeAlarm.DueNs < closeCalledNs + 2 * ClientCloseTimeoutMs * Time.NsPerMs)
+                Deadlines.Postpone(closeAlarm, lostNs);
         }
 
         private void WarnOfLongWait(Request request, long nowNs)
@@ -101,14 +94,15 @@ namespace Ticketing.Core
                     WarnOfLongWait(request, nowNs);
                 request.WarnNs = Deadlines.Never;
             }
-            if (nowNs < request.BoundNs)
-                Deadlines.Set(request, Math.Min(request.BoundNs, request.WarnNs));
+            var boundNs = Stalls.Prolong(request, request.BoundNs);
+            if (nowNs < boundNs)
+                Deadlines.Set(request, Math.Min(boundNs, request.WarnNs));
             else if (request.Op == OpRelease)
                 Tickets.ReleaseUnanswered(request, nowNs);
             else if (!request.IsAcquire || request.WaitMs == WaitMsTry)
                 GiveUp(request, NoReply(), nowNs);
             else if (!EndWaitIfOver(request, nowNs))
-                Deadlines.Set(request, request.BoundNs + ClientWaitOverrunMs * Time.NsPerMs);
+                Deadlines.Set(request, boundNs + ClientWaitOverrunMs * Time.NsPerMs);
         }
 
         /// <summary>Creates the error for a reply timeout, including the cause if known.</summary>
@@ -133,7 +127,7 @@ namespace Ticketing.Core
             if (!request.IsAcquire || request.IsSettled || request.BoundNs == Deadlines.Never || request.WaitMs == WaitMsTry)
                 return false;
             var overrunNs = Link.IsReady ? ClientWaitOverrunMs * Time.NsPerMs : 0;
-            if (nowNs < request.BoundNs + overrunNs)
+            if (nowNs < Stalls.Prolong(request, request.BoundNs + overrunNs))
                 return false;
             Notify(EventKind.TimedOut, request.ShownKeys, 0, nowNs - request.CalledNs);
             GiveUp(request, WaitTimeout(request), nowNs);
@@ -178,6 +172,7 @@ namespace Ticketing.Core
             Settle(opening, null, new Failure(ErrorKind.Closed, closedBecause));
             opening = null;
             WriteOff(nowNs);
+            closeCalledNs = nowNs;
             Deadlines.Set(closeAlarm, nowNs + ClientCloseTimeoutMs * Time.NsPerMs);
             Hurry(nowNs);
             FinishCloseIfAnswered(nowNs);

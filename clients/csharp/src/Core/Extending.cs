@@ -11,7 +11,7 @@ namespace Ticketing.Core
         /// new request is queued behind it.</summary>
         internal Request Extend(HeldTicket ticket, uint leaseMs, ICall call, long nowNs)
         {
-            var request = new Request(OpExtend, call, nowNs) { Ticket = ticket, LeaseMs = leaseMs };
+            var request = new Request(OpExtend, call, nowNs, core.Stalls) { Ticket = ticket, LeaseMs = leaseMs };
             var failure = NotUsable(ticket, nowNs);
             if (failure != null)
                 core.Requests.Fail(request, failure);
@@ -45,7 +45,8 @@ namespace Ticketing.Core
 
         private void SendExtend(HeldTicket ticket, uint leaseMs, Purpose purpose, long nowNs)
         {
-            var request = new Request(OpExtend, null, nowNs) { Ticket = ticket, LeaseMs = leaseMs, Purpose = purpose };
+            var request = new Request(OpExtend, null, nowNs, core.Stalls) { Ticket = ticket, LeaseMs = leaseMs };
+            request.Purpose = purpose;
             IssueExtend(ticket, request, nowNs);
         }
 
@@ -139,7 +140,7 @@ namespace Ticketing.Core
                 if (request.IsSettled)
                     continue;
                 var failure = NotUsable(ticket, nowNs);
-                if (failure == null && nowNs >= request.CalledNs + core.Settings.ReplyTimeoutNs)
+                if (failure == null && nowNs >= core.Stalls.Prolong(request, request.CalledNs + core.Settings.ReplyTimeoutNs))
                     failure = new Failure(ErrorKind.Connection, "an earlier extend was not answered in time");
                 if (failure != null)
                     core.Requests.Fail(request, failure);

@@ -179,8 +179,9 @@ namespace Ticketing.Core
         }
 
         /// <summary>Allows for a stall. A back-off is no timeout, so it stays as it is.</summary>
-        internal void Postpone(long laterNs, long nowNs)
+        internal void Stalled(long lostNs, long nowNs)
         {
+            core.Deadlines.Postpone(scout, lostNs);
             if (IsReady)
             {
                 silence.Stalled(nowNs);
@@ -188,7 +189,7 @@ namespace Ticketing.Core
             }
             else if (Exists)
             {
-                core.Deadlines.Set(Alarm, laterNs);
+                core.Deadlines.Postpone(Alarm, lostNs);
             }
         }
 

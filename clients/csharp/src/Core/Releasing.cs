@@ -55,7 +55,7 @@ namespace Ticketing.Core
                 // release and will get its own reply.
                 FailDeferred(ticket, ticket.NotHeld("was released"));
             }
-            var request = new Request(OpRelease, null, nowNs) { Ticket = ticket, LeaseMs = ticket.LeaseMs };
+            var request = new Request(OpRelease, null, nowNs, core.Stalls) { Ticket = ticket, LeaseMs = ticket.LeaseMs };
             ticket.Release = request;
             request.Id = core.Requests.TakeId();
             request.Frame = Frames.Release(request.Id, ticket.Token, ticket.Keys[0]);

@@ -27,16 +27,18 @@ namespace Ticketing.Core
     /// <summary>A request to the server. Its id and contents stay the same when it is resent.</summary>
     internal sealed class Request : Alarm
     {
-        internal Request(byte op, ICall? call, long nowNs)
+        internal Request(byte op, ICall? call, long nowNs, Stalls stalls)
         {
             Op = op;
             Call = call;
             CalledNs = nowNs;
+            StalledBeforeNs = stalls.TotalNs;
         }
 
         internal byte Op { get; set; }
         internal ICall? Call { get; set; }
         internal long CalledNs { get; }
+        internal long StalledBeforeNs { get; }
         internal ulong Id { get; set; }
         internal byte[] Frame { get; set; } = Array.Empty<byte>();
         internal Purpose Purpose { get; set; }
@@ -53,7 +55,7 @@ namespace Ticketing.Core
         /// on that connection.</summary>
         internal ulong SentSerial { get; set; }
 
-        /// <summary>The request's client-side deadline.</summary>
+        /// <summary>The request's client-side deadline, without stalls.</summary>
         internal long BoundNs { get; set; } = Deadlines.Never;
 
         /// <summary>When to log a warning that the request is still waiting.</summary>
