@@ -105,6 +105,36 @@ module Ticketing
       end
     end
 
+    # Interrupts the block's call before the client's thread has begun it.
+    def interrupt(client, &block)
+      gate = Thread::Queue.new
+      client.send(:driver).post { gate.pop }
+      Thread.handle_interrupt(IOError => :never) do
+        Thread.current.raise(IOError)
+        assert_raises(IOError) { Thread.handle_interrupt(IOError => :on_blocking, &block) }
+      end
+    ensure
+      gate.close
+    end
+
+    # REQ-SCOPE-UNTIED
+    def test_an_interrupted_release_goes_ahead
+      connect do |client|
+        ticket = client.acquire(name)
+        interrupt(client) { ticket.release }
+        assert_equal 0, client.inspect(name).holder_count
+      end
+    end
+
+    def test_an_interrupted_close_goes_ahead
+      connect do |client|
+        ticket = client.acquire(name)
+        interrupt(client) { client.close }
+        assert_raises(ClosedError) { client.ping }
+        assert_equal :closed, ticket.lost_reason
+      end
+    end
+
     def test_interrupts_at_any_moment_leave_the_client_whole
       connect do |client|
         kept = client.acquire("#{name}-kept")

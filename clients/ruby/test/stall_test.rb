@@ -36,6 +36,14 @@ module Ticketing
       assert_kind_of ConnectionError, outcome(call)
     end
 
+    # REQ-SHUT-BOUND
+    def test_a_client_that_is_always_late_still_closes
+      held
+      @core.close(nil, @now)
+      5.times { stall(2) }
+      assert_predicate @core, :ended?
+    end
+
     def test_an_attempt_that_the_server_ends_during_a_stall_is_repeated_once
       start('ticketing://one:1')
       @core.open(Call.new, @now)

@@ -107,17 +107,14 @@ module Ticketing
     # Cancels pending acquires, releases held tickets, closes the connection and stops the client's
     # threads. This takes at most about a second, even if no server is reachable. Pending calls fail
     # with {ClosedError}, and tickets that are still held are marked as lost. It is safe to call
-    # this method more than once.
+    # this method more than once. If the call is interrupted, the client still closes.
     #
     # @return [void]
     def close
       @closed = true
       return @driver.leave_in_child unless @driver.here?
 
-      @driver.call do |core, call, now_ns|
-        core.close(call, now_ns)
-        nil
-      end
+      @driver.insist { |core, call, now_ns| core.close(call, now_ns) }
       @driver.join
       nil
     end

@@ -53,6 +53,7 @@ module Ticketing
     end
 
     def attempt(serial)
+      Threads.mark_needed
       result = yield
     rescue Exception => e # rubocop:disable Lint/RescueException
       result = e

@@ -60,15 +60,16 @@ module Ticketing
       @inbox << order
       wake unless @relay.running?
     rescue ClosedQueueError
-      # The core still has each ticket's outcome.
-      Threads.synchronize(@after_end) { carry_out_order(order) }
+      # The core still has each ticket's outcome. Only a finalizer can get here with the mutex locked.
+      Threads.synchronize(@after_end) { carry_out_order(order) } unless @after_end.owned?
     end
 
     # Starts a call and waits for its outcome. The block receives the core, the call and the current
     # time, and returns the request. If the caller is interrupted, the request is cancelled and
     # leaves no waiter or ticket behind.
     def call(call = Call.new, &start)
-      settled = false
+      raise ThreadError, "a finalizer can't wait for a reply on the client's own thread" if Threads.needed?
+
       call.relay = @relay if (relayed = Relay.allowed?)
       post { |_, now_ns| begin_call(call, now_ns, &start) }
       value = call.outcome
@@ -82,6 +83,21 @@ module Ticketing
       drop(call) unless settled
     end
 
+    # Like {#call}, for work that must go ahead and may be started twice. If the caller is interrupted
+    # or must not wait, the block receives nil instead of a call.
+    def insist
+      started = false
+      return if Threads.needed?
+
+      call do |core, waiting, now_ns|
+        started = true
+        yield core, waiting, now_ns
+        nil
+      end
+    ensure
+      post { |core, now_ns| yield core, nil, now_ns } unless started
+    end
+
     # Abandons a call. If the call has acquired a ticket, or acquires one later, the ticket is
     # released.
     def drop(call)
@@ -91,6 +107,8 @@ module Ticketing
 
     # Waits for the thread to exit after the core has been closed.
     def join
+      return if Threads.needed?
+
       @thread.join
       @log.flush
     end
@@ -146,6 +164,7 @@ module Ticketing
     end
 
     def run
+      Threads.mark_needed
       run_to_the_end
       because = 'the client is closed'
     rescue Exception => e # rubocop:disable Lint/RescueException

@@ -5,6 +5,15 @@ module Ticketing
   module Threads
     module_function
 
+    # Whether replies depend on the current thread. The program's finalizers can run on such a thread.
+    def needed?
+      Thread.current.thread_variable?(:ticketing_needed)
+    end
+
+    def mark_needed
+      Thread.current.thread_variable_set(:ticketing_needed, true)
+    end
+
     # Runs the block on a new thread that can be killed, whatever interrupts the caller has masked.
     # Returns nil if the program is exiting or has too many threads.
     def start(name, &block)

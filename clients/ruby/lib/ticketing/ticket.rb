@@ -98,7 +98,7 @@ module Ticketing
     # Releases the lock, passing the key to the next waiter, and waits for the server's reply. It is
     # safe to call this method more than once. If the call is interrupted, the release still goes
     # ahead. If no server replies within `reply_timeout` or before the lease ends, the call returns
-    # and the release stays queued.
+    # and the release stays queued. In a finalizer, the call may return before the reply.
     #
     # @raise [LostError] if the ticket was lost
     # @raise [AuthError] if the servers reject the client's secret; the client keeps retrying the
@@ -106,10 +106,7 @@ module Ticketing
     # @return [void]
     def release
       raise_unless_here
-      @driver.call do |core, call, now_ns|
-        core.tickets.release(@held, call, now_ns)
-        nil
-      end
+      @driver.insist { |core, call, now_ns| core.tickets.release(@held, call, now_ns) }
       ObjectSpace.undefine_finalizer(self) unless frozen? # Cheaper than running it.
       nil
     end
