@@ -67,6 +67,35 @@ namespace Ticketing.Tests
             }
         }
 
+        [Fact]
+        public async Task AnInterruptedThreadStillReleases()
+        {
+            await using var client = await Shared.ConnectAsync();
+            var ticket = await client.AcquireAsync("interrupted", Hour);
+            var isStillInterrupted = false;
+            var releasing = new Thread(() =>
+            {
+                Thread.CurrentThread.Interrupt();
+                try
+                {
+                    ticket.Dispose();
+                    Thread.Sleep(0);
+                }
+                catch (ThreadInterruptedException)
+                {
+                    isStillInterrupted = true;
+                }
+            });
+            client.Driver.Read(_ => // An interrupt strikes only if the thread has to wait for the client's lock.
+            {
+                releasing.Start();
+                return SpinWait.SpinUntil(() => releasing.ThreadState != System.Threading.ThreadState.Running, Patience);
+            });
+            releasing.Join();
+            Assert.NotNull(await client.TryAcquireAsync("interrupted"));
+            Assert.True(isStillInterrupted);
+        }
+
         // REQ-SHUT-LOST
         [Fact]
         public async Task TicketsAreReportedLostBeforeDisposeReturns()

@@ -65,7 +65,7 @@ namespace Ticketing.Driver
         /// through this method.</summary>
         internal void Do(Action<ClientCore, long> enter)
         {
-            lock (gate)
+            using (Uninterrupted.Lock(gate))
             {
                 try
                 {
@@ -90,7 +90,7 @@ namespace Ticketing.Driver
         /// <summary>Reads the core's state under the lock.</summary>
         internal T Read<T>(Func<long, T> read)
         {
-            lock (gate)
+            using (Uninterrupted.Lock(gate))
                 return read(Clock.NowNs());
         }
 
@@ -158,7 +158,7 @@ namespace Ticketing.Driver
             {
                 try
                 {
-                    lock (gate)
+                    using (Uninterrupted.Lock(gate))
                     {
                         if (core.CanRecover && IsShortage(cause))
                             core.Recover(cause, Clock.NowNs());

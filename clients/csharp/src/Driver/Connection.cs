@@ -59,7 +59,7 @@ namespace Ticketing.Driver
         {
             if (hasOutput)
                 return;
-            lock (gate)
+            using (Uninterrupted.Lock(gate))
             {
                 hasOutput = true;
                 Monitor.Pulse(gate);
@@ -69,7 +69,7 @@ namespace Ticketing.Driver
         /// <summary>Makes both threads end.</summary>
         internal void Close()
         {
-            lock (gate)
+            using (Uninterrupted.Lock(gate))
             {
                 if (isClosed)
                     return;

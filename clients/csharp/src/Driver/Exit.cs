@@ -16,13 +16,13 @@ namespace Ticketing.Driver
 
         internal static void Watch(ClientDriver driver)
         {
-            lock (Watched)
+            using (Uninterrupted.Lock(Watched))
                 Watched.Add(driver);
         }
 
         internal static void Forget(ClientDriver driver)
         {
-            lock (Watched)
+            using (Uninterrupted.Lock(Watched))
                 Watched.Remove(driver);
         }
 

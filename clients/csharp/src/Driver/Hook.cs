@@ -38,7 +38,7 @@ namespace Ticketing.Driver
         /// <returns>False for the first in a series of dropped calls; otherwise, true.</returns>
         internal bool Offer(T what)
         {
-            lock (queue)
+            using (Uninterrupted.Lock(queue))
             {
                 if (queue.Count == QueuedMax)
                     return dropped++ > 0;
@@ -56,7 +56,7 @@ namespace Ticketing.Driver
         /// <summary>Gives the thread one more second to make the remaining calls.</summary>
         internal void End()
         {
-            lock (queue)
+            using (Uninterrupted.Lock(queue))
             {
                 endsNs = Clock.NowNs() + AfterCloseNs;
                 Monitor.Pulse(queue);
@@ -66,7 +66,7 @@ namespace Ticketing.Driver
         /// <summary>Returns a task that completes when no call is queued or running.</summary>
         internal Task DrainedAsync()
         {
-            lock (queue)
+            using (Uninterrupted.Lock(queue))
             {
                 if (isBusy)
                     drained ??= new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -20,7 +20,7 @@ namespace Ticketing.Driver
 
         internal void Tell(CancellationTokenSource source)
         {
-            lock (waiting)
+            using (Uninterrupted.Lock(waiting))
             {
                 waiting.Enqueue(source);
                 StartThread();
