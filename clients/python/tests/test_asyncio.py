@@ -6,6 +6,7 @@ import asyncio
 import gc
 import logging
 import os
+import socket
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from importlib.util import find_spec
@@ -13,7 +14,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from conftest import LONG, assert_empty
+from conftest import LONG, UNIT, assert_empty
 from ticketing import events
 from ticketing_server.testing import ServerProcess, ServerThread
 
@@ -375,6 +376,27 @@ def test_on_uvloop(server: ServerThread) -> None:
 
     uvloop.run(main())
     assert_empty(server)
+
+
+def test_only_the_event_loop_uses_a_socket_that_it_was_given(server: ServerThread) -> None:
+    """A loop may take the descriptor for itself, or take an empty read for the stream's end."""
+
+    class OwningLoop(asyncio.SelectorEventLoop):
+        async def create_connection(self, factory, *, sock):
+            own = socket.socket(fileno=sock.detach())
+            return await super().create_connection(factory, sock=own)
+
+    async def main() -> None:
+        events: asyncio.Queue[ticketing.Event] = asyncio.Queue()
+        async with (
+            ticketing.connect(server.url, on_event=events.put_nowait) as client,
+            client.acquire("k", lease=UNIT, auto_extend=True),
+        ):
+            kinds = [(await events.get()).kind for _ in range(3)]
+        assert kinds == ["connected", "granted", "extended"]
+
+    with asyncio.Runner(loop_factory=OwningLoop) as runner:
+        runner.run(main())
 
 
 def test_another_event_loop_is_refused_before_anything_is_sent(server: ServerThread) -> None:

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import sys
+from typing import Any
+
 from rig import A, B, Rig
 from ticketing import LostReason
+from ticketing._core.deadlines import NS_PER_S
 from ticketing._wire import constants_gen as c
 
 
 def stall(rig: Rig, seconds: float) -> None:
     """Let time pass without a turn for the client, and then fire its timer."""
-    began = rig.now
     rig.jump(seconds)
-    rig.core.stalls.add(began, rig.now)
+    rig.core.stalled(round(seconds * NS_PER_S))
     rig.core.on_time(rig.now)
     rig.run()
 
@@ -54,11 +57,11 @@ def test_calls_outlast_a_stall_by_a_second() -> None:
     assert (unanswered.waiter.kind, waiting.waiter.kind) == ("connection", "timeout")
 
 
-def test_a_stall_long_before_the_deadline_changes_nothing() -> None:
+def test_a_stall_long_before_the_deadline_adds_only_a_second() -> None:
     rig = Rig().ready(keepalive_s=3600)
     call = rig.ping()
     stall(rig, 5)
-    rig.at(5)
+    rig.at(6)
     assert call.waiter.kind == "connection"
 
 
@@ -69,6 +72,43 @@ def test_close_delivers_its_releases_after_a_stall() -> None:
     closed = rig.close()
     stall(rig, 3)
     assert (rig.names(), closed.done) == (["release"], False)
+
+
+def test_close_allows_for_stalls_only_once() -> None:
+    """REQ-SHUT-BOUND"""
+    rig = Rig().ready(keepalive_s=3600)
+    rig.hold()
+    closed = rig.close()
+    stall(rig, 1)
+    assert not closed.done
+    stall(rig, 1)
+    assert closed.done
+
+
+def test_a_stall_costs_the_same_however_many_calls_it_prolongs() -> None:
+    """REQ-HOST-COST"""
+
+    def lines_of_a_stall(calls: int) -> int:
+        rig = Rig().ready(keepalive_s=3600)
+        for _ in range(calls):
+            rig.ping()
+        stall(rig, 30)
+        lines = 0
+
+        def count(*_: object) -> Any:
+            nonlocal lines
+            lines += 1
+            return count
+
+        tracer = sys.gettrace()
+        sys.settrace(count)
+        try:
+            stall(rig, 0.5)
+        finally:
+            sys.settrace(tracer)
+        return lines
+
+    assert lines_of_a_stall(1000) == lines_of_a_stall(100)
 
 
 def test_a_lease_counts_a_stall() -> None:
@@ -85,6 +125,18 @@ def test_a_server_that_was_not_pinged_is_not_silent() -> None:
     stall(rig, 7)
     assert (rig.names(), rig.disconnects) == (["ping"], [])
     rig.at(1.999)
+    assert rig.disconnects == []
+    rig.at(0.001)
+    assert len(rig.disconnects) == 1
+
+
+def test_the_answer_to_a_ping_outlasts_a_stall() -> None:
+    """REQ-HOST-STALL: an event loop may run the timer before it reads the answer."""
+    rig = Rig().ready(keepalive_s=2)
+    rig.at(2)
+    assert rig.names() == ["ping"]
+    stall(rig, 7)
+    rig.at(0.999)
     assert rig.disconnects == []
     rig.at(0.001)
     assert len(rig.disconnects) == 1

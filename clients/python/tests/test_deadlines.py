@@ -9,6 +9,7 @@ from ticketing._core.deadlines import Deadlines
 
 class Thing:
     due_ns: int | None = None
+    stalled_before_ns = 0
 
 
 def test_the_earliest_deadline_comes_first() -> None:

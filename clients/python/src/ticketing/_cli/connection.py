@@ -12,10 +12,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ticketing._clock import monotonic
-from ticketing._core.deadlines import NS_PER_S
+from ticketing._core.deadlines import NS_PER_S, TURN_NS
 from ticketing._core.handshake import Handshake, Welcome, said
 from ticketing._core.settings import CoreSettings
-from ticketing._core.stalls import TURN_NS
 from ticketing._core.urls import Endpoint
 from ticketing._transport.sockets import READ_BYTES, new_socket
 from ticketing._wire import constants_gen as c

@@ -25,7 +25,6 @@ from ticketing._core.replies import ReplyReading
 from ticketing._core.requests import RequestTable
 from ticketing._core.scout import Scout
 from ticketing._core.settings import CoreSettings
-from ticketing._core.stalls import Stalls
 from ticketing._core.tickets import TicketDesk
 from ticketing._wire import constants_gen as c
 from ticketing._wire.frames import Malformed
@@ -58,7 +57,6 @@ class ClientCore:
         """The actions for the driver to perform. The driver drains this list after each call."""
         effects = self.effects
         deadlines = self._deadlines = Deadlines()
-        self.stalls = Stalls(deadlines)
         outbox = self._outbox = Outbox()
         link = self._link = Link(settings, outbox, deadlines, effects, self._awaits_reply)
         requests = self._requests = RequestTable(link, outbox, deadlines, effects)
@@ -177,12 +175,17 @@ class ClientCore:
             self._link.wrote(output, now_ns)
         return output
 
+    def stalled(self, lost_ns: int) -> None:
+        """Record time in which the client couldn't run. Each timeout catches up when it expires."""
+        self._deadlines.stalled_ns += lost_ns
+
     def on_time(self, now_ns: int) -> None:
         """Handle all deadlines that have expired by `now_ns`, earliest first."""
         while (due_ns := self._deadlines.next_ns()) is not None and due_ns <= now_ns:
             timed = self._deadlines.pop_due(now_ns)
             assert timed is not None
-            if self._is_timeout(timed) and self.stalls.postpone(timed, due_ns, now_ns):
+            if self._allows_for_stalls(timed) and self._deadlines.catch_up(timed, due_ns, now_ns):
+                self._ending.has_caught_up |= timed is self._ending
                 continue
             if isinstance(timed, Request):
                 self._ending.request_due(timed, now_ns)
@@ -195,10 +198,12 @@ class ClientCore:
             else:
                 self._ending.finish_close(now_ns)
 
-    def _is_timeout(self, timed: Timed) -> bool:
+    def _allows_for_stalls(self, timed: Timed) -> bool:
         """Return whether a deadline limits the wait for a server, unlike a lease or a pause."""
         if timed is self._link:
-            return self.is_connecting
+            return self.is_connecting or self._link.awaits_pong
+        if timed is self._ending:
+            return not self._ending.has_caught_up
         if isinstance(timed, Scout):
             return timed.serial != 0
         return not isinstance(timed, HeldTicket)

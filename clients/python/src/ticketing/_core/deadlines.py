@@ -9,11 +9,17 @@ from typing import Protocol
 NS_PER_MS = 1_000_000
 NS_PER_S = 1_000_000_000
 
+TURN_NS = 100 * NS_PER_MS
+"""A timer that is later than this shows a stall. Each turn between stalls counts for this long, so
+timeouts also end in a program that is always busy."""
+
 
 class Timed(Protocol):
     """An object that can have a deadline."""
 
     due_ns: int | None
+    stalled_before_ns: int
+    """The total of the stalls when the deadline was set."""
 
 
 class Deadlines:
@@ -32,6 +38,8 @@ class Deadlines:
         self._new: dict[Timed, int] = {}
         self._new_from_ns = 0
         """A lower bound on the deadlines in `_new`."""
+        self.stalled_ns = 0
+        """The total time in which the client couldn't run."""
 
     def set(self, timed: Timed, due_ns: int | None) -> None:
         """Set or replace an object's deadline, or clear it if `due_ns` is None."""
@@ -42,6 +50,17 @@ class Deadlines:
             if due_ns < self._new_from_ns or not self._new:
                 self._new_from_ns = due_ns
             self._new[timed] = due_ns
+            timed.stalled_before_ns = self.stalled_ns
+
+    def catch_up(self, timed: Timed, due_ns: int, now_ns: int) -> bool:
+        """Give an expired timeout up to a second that stalls took, and return whether it got any.
+
+        Without that limit, blocking steps of a second would make every timeout ten times as long.
+        """
+        left_ns = due_ns + self.stalled_ns - timed.stalled_before_ns - now_ns
+        if left_ns > 0:
+            self.set(timed, now_ns + min(left_ns, NS_PER_S))
+        return left_ns > 0
 
     def _forget_void_entries(self) -> None:
         """Purge cancelled and replaced deadlines, so that they don't pile up in the heap."""

@@ -65,6 +65,9 @@ class Ending:
         """When the first of the rounds that have failed in a row ended."""
         self.due_ns: int | None = None
         """The time at which `close` stops waiting for replies."""
+        self.stalled_before_ns = 0
+        self.has_caught_up = False
+        """Whether `close` has allowed for stalls, which it does only once."""
         self.is_closing = False
         self.closed_because: str | None = None
         self.closed_by: BaseException | None = None

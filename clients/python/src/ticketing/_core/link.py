@@ -113,6 +113,7 @@ class Link:
         self._falls_back = False
         """Whether this attempt uses `_served_secret`, because `secret` was refused."""
         self.due_ns: int | None = None
+        self.stalled_before_ns = 0
         self.state = LinkState.IDLE
         self.ready = False
         """Whether the state is `READY`. Cached because it is checked for every request and
@@ -145,6 +146,11 @@ class Link:
         """Whether the connection is ready, but speaks a version without limits and `inspect`."""
         greeting = self._handshake.greeting
         return self.ready and greeting is not None and greeting.version == c.PROTOCOL_VERSION_MIN
+
+    @property
+    def awaits_pong(self) -> bool:
+        """Whether a keep-alive ping is unanswered."""
+        return self.ready and self._silence.pinged_ns is not None
 
     # Called by the core
 

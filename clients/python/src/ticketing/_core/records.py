@@ -59,6 +59,7 @@ class Request:
         "sent_serial",
         "settled",
         "shown_keys",
+        "stalled_before_ns",
         "ticket",
         "token",
         "wait_ms",
@@ -87,6 +88,7 @@ class Request:
         self.warn_ns: int | None = None
         self.has_waited_long = False
         self.due_ns: int | None = None
+        self.stalled_before_ns = 0
         self.keys: tuple[bytes, ...] = ()
         self.shown_keys: tuple[Key, ...] = ()
         self.wait_ms = 0
@@ -149,6 +151,7 @@ class HeldTicket:
         "release_request",
         "release_waiters",
         "shown_keys",
+        "stalled_before_ns",
         "state",
         "token",
         "watches",
@@ -167,6 +170,7 @@ class HeldTicket:
         self.expires_ns = 0
         self.state = CONFIRMING
         self.due_ns: int | None = None
+        self.stalled_before_ns = 0
         self.extend_ns: int | None = None
         """The time of the next automatic lease extension, or None."""
         self.extending: Request | None = None

@@ -51,6 +51,7 @@ class Scout:
         self.serial = 0
         """The serial number of the scout's connection, or 0 between connections."""
         self.due_ns: int | None = None
+        self.stalled_before_ns = 0
 
     def stop(self) -> None:
         """Close the scout's connection, if it has one."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from ticketing._clock import now_ns
 from ticketing._core.core import ClientCore
-from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
+from ticketing._core.deadlines import NS_PER_MS, NS_PER_S, TURN_NS
 from ticketing._core.effects import (
     Closed,
     Connect,
@@ -27,7 +27,6 @@ from ticketing._core.effects import (
 )
 from ticketing._core.records import HELD, HeldTicket
 from ticketing._core.settings import CoreSettings
-from ticketing._core.stalls import TURN_NS
 from ticketing._core.tickets import name_of
 from ticketing._core.urls import Endpoint
 from ticketing._host.threads import native
@@ -196,7 +195,7 @@ class Driver(abc.ABC):
         now, wake_ns, woke_ns = now_ns(), self._wake_ns, self._woke_ns
         is_late = now - max(wake_ns, woke_ns) > TURN_NS
         if is_late:
-            self.core.stalls.add(max(wake_ns - _EARLIER_NS, woke_ns + TURN_NS), now)
+            self.core.stalled(now - max(wake_ns - _EARLIER_NS, woke_ns + TURN_NS))
         self._woke_ns = now
         self._read_sockets()
         self.core.on_time(now)

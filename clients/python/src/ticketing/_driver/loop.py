@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 from ticketing._clock import now_ns
-from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
+from ticketing._core.deadlines import NS_PER_MS, NS_PER_S, TURN_NS
 from ticketing._core.effects import (
     Closed,
     Connect,
@@ -28,7 +28,6 @@ from ticketing._core.effects import (
 )
 from ticketing._core.records import Request
 from ticketing._core.settings import CoreSettings
-from ticketing._core.stalls import TURN_NS
 from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
 from ticketing._driver.hook import call_hook
 from ticketing._host.log import log
@@ -42,14 +41,13 @@ if TYPE_CHECKING:
     from ticketing._tls import Session, Tls
 
 _EXIT_POLL_S = 0.005
-_CAN_READ_DIRECTLY = sys.platform != "win32"
-"""On Windows, the event loop always has a read under way, and a second one could reorder bytes."""
 
 
 class Wire(Connection, asyncio.BufferedProtocol):
     """A connection that reports all events to its driver.
 
-    It does its own TLS, so that the driver can read the socket without waiting for the event loop.
+    A busy event loop needs too many turns for a handshake. The driver's timer therefore serves a
+    new socket, with TLS of its own, until the driver gives the socket to the loop.
     """
 
     def __init__(
@@ -57,6 +55,8 @@ class Wire(Connection, asyncio.BufferedProtocol):
     ) -> None:
         super().__init__(serial, sock, session)
         self._driver = driver
+        self.is_given = sys.platform == "win32"  # there, the loop owns a socket while it connects
+        """Whether the socket belongs to the event loop, so that nothing else may use it."""
         self.transport: asyncio.Transport | None = None
         self.write: Callable[[bytes], None] = self._write
         # Reuse one read buffer. Otherwise asyncio allocates 256 KiB per read, which costs three
@@ -73,13 +73,12 @@ class Wire(Connection, asyncio.BufferedProtocol):
 
     def _write(self, data: bytes) -> None:
         try:
-            if self.transport is None:
+            if not self.is_given:
                 self.send(data)
                 return
-            if self.session is not None:
-                data = self.session.encrypt(data)
-            data, self.unsent = self.unsent + data, b""
-            if data:
+            self.unsent += data if self.session is None else self.session.encrypt(data)
+            if self.unsent and self.transport is not None:
+                data, self.unsent = self.unsent, b""
                 self.transport.write(data)
         except OSError as error:
             self._driver.wire_failed(self, error)
@@ -95,15 +94,14 @@ class Wire(Connection, asyncio.BufferedProtocol):
             self._deliver(self.decrypt, data)
 
     def read_now(self) -> None:
-        """Read what has arrived since the event loop last polled, even without a transport."""
-        if self.transport is None:
+        """Serve a socket that the event loop hasn't been given yet."""
+        if not self.is_connected:
             try:
                 self.socket.getpeername()
             except OSError:
                 return  # `sock_connect` is still waiting, or will report the failure
-            self._write(b"")
-        elif self.transport.is_closing():
-            return
+            self.is_connected = True
+        self._write(b"")
         self._deliver(self.receive)
 
     def _deliver(self, read: Callable[..., bytes], *arguments: bytes) -> None:
@@ -136,6 +134,7 @@ class LoopDriver(Driver):
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
         self.loop = asyncio.get_running_loop()
         self._forked = False
+        self._is_stalling = False
         self._on_event = on_event
         self._wires: dict[int, Wire] = {}
         """The connections by serial number, including those that are being opened or closed."""
@@ -324,7 +323,8 @@ class LoopDriver(Driver):
         if not self.in_its_process:
             return
         try:
-            if self._keep_time():  # a timer with any delay would miss the next turn of a busy loop
+            self._is_stalling = self._keep_time()
+            if self._is_stalling:  # a timer with any delay would miss the next turn of a busy loop
                 self._wake_by(now_ns())
         except Exception as error:
             self.crash(error)
@@ -335,7 +335,7 @@ class LoopDriver(Driver):
 
     def _read_sockets(self) -> None:
         for wire in list(self._wires.values()):
-            if _CAN_READ_DIRECTLY and wire.serial in self._wanted:
+            if not wire.is_given and wire.serial in self._wanted:
                 wire.read_now()
 
     def _flush(self) -> None:
@@ -367,6 +367,10 @@ class LoopDriver(Driver):
         wire = self._wires[effect.serial] = Wire(self, effect.serial, sock, session)
         try:
             await self.loop.sock_connect(sock, target)
+            wire.is_connected = True
+            while self._is_stalling and not wire.is_given:
+                await asyncio.sleep(0)
+            wire.is_given = True
             await self.loop.create_connection(lambda: wire, sock=sock)
         except BaseException:
             if wire.transport is None:
