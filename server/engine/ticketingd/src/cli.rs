@@ -13,7 +13,7 @@ use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 use crate::banner::{announce, joined};
 use crate::driver::core::Core;
 use crate::driver::signals::Signals;
-use crate::driver::{memory, open_node, system, threads, Server};
+use crate::driver::{memory, open_node, shortage, system, threads, Server};
 use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
 use crate::settings::values::{show_duration, Address};
@@ -27,6 +27,7 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub const EXIT_DATA_DIR: u8 = 4;
 pub const EXIT_DISK: u8 = 5;
+const EXIT_SHORTAGE: u8 = 6;
 const USAGE: &str = "\
 usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
        ticketingd secret | certificates DIR --host HOST ... | health | --version
@@ -45,7 +46,7 @@ version 3, use ticketing-server.
 Each setting is also an environment variable: --max-lease is TICKETING_MAX_LEASE. If a setting
 accepts several values, separate them with commas or repeat the flag.
 Exit codes: 0 graceful shutdown, 1 bug, 2 wrong settings, 3 can't listen, 4 unusable data directory,
-5 disk error.
+5 disk error, 6 too few threads or file descriptors to start.
 ";
 
 /// The reason why the command fails, as a sentence for the operator.
@@ -58,6 +59,16 @@ pub enum Failure {
     Disk(String),
     /// The log already has the reason for this exit code.
     Logged(u8),
+    Shortage(String),
+}
+
+impl Failure {
+    /// Put the blame on a shortage if there is one, because a supervisor may then try again.
+    fn or_shortage(self) -> Self {
+        use Failure::{Bind, DataDir, Disk, Other, Settings};
+        let (Other(text) | Settings(text) | Bind(text) | DataDir(text) | Disk(text)) = &self else { return self };
+        shortage::in_failure(text).map_or(self, Failure::Shortage)
+    }
 }
 
 impl From<String> for Failure {
@@ -99,6 +110,7 @@ pub fn main() -> ExitCode {
         Err(Failure::Bind(text)) => (3, text),
         Err(Failure::DataDir(text)) => (EXIT_DATA_DIR, text),
         Err(Failure::Disk(text)) => (EXIT_DISK, text),
+        Err(Failure::Shortage(text)) => (EXIT_SHORTAGE, text),
         Err(Failure::Logged(code)) => return ExitCode::from(code),
     };
     _ = writeln!(io::stderr(), "ticketingd: {text}");
@@ -132,14 +144,18 @@ fn run() -> Result<(), Failure> {
     if action == Action::Health {
         return health(&given);
     }
-    let settings = Settings::load(&given)?;
+    start(&given, action).map_err(Failure::or_shortage)
+}
+
+fn start(given: &Given, action: Action) -> Result<(), Failure> {
+    let settings = Settings::load(given)?;
     if action == Action::PrintSettings {
-        return print(&settings_text(&given, &settings));
+        return print(&settings_text(given, &settings));
     }
     memory::use_one_heap();
-    let (write, flush) = threads::start_log();
+    let (write, flush) = threads::start_log()?;
     let mut log = Log::new(write, SystemTime::now, settings.logs_json, settings.log_level);
-    for warning in settings.warnings(&given).into_iter().chain(system::raise_file_limit(&settings.limits)) {
+    for warning in settings.warnings(given).into_iter().chain(system::raise_file_limit(&settings.limits)) {
         log.always(Level::Warning, "settings", &warning, Vec::new());
     }
     if let (Some(max_memory), Some(buffered_bytes)) = (settings.memory.max_bytes, settings.limits.buffered_bytes) {

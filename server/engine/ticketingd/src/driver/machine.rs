@@ -1,5 +1,6 @@
 //! Carries out a node's effects. Whatever may block runs on another thread, which reports to the next turn.
 
+use std::io;
 use std::sync::mpsc::Sender;
 use std::sync::Arc;
 
@@ -18,8 +19,8 @@ use ticketing_node::storage::stop_files::StopFile;
 
 use super::disk::writer::{self, Job, Writer};
 use super::peers::Peers;
-use super::system::clock_ns;
-use super::{system, threads};
+use super::system::{self, clock_ns};
+use super::threads::Worker;
 
 pub enum Event {
     Writer(writer::Event),
@@ -49,6 +50,10 @@ pub struct RealMachine {
     pub writer: Writer,
     pub reader: Reader,
     pub inbox: Inbox,
+    /// Reads entries and snapshots, and decodes a leader's snapshot.
+    pub reading: Worker,
+    /// Makes snapshots from the log.
+    replaying: Worker,
     /// None for a server without a cluster.
     pub peers: Option<Peers>,
     /// When the snapshot in progress was begun.
@@ -64,27 +69,41 @@ pub struct RealMachine {
 }
 
 impl RealMachine {
-    pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> Self {
+    pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> io::Result<Self> {
+        let (reading, replaying) = (Worker::start("read")?, Worker::start("replay")?);
+        replaying.run(system::lower_priority_of_thread);
         let (peers, snapshot_begun_ns, compacted, installed, offers, ended) = Default::default();
-        RealMachine { writer, reader, inbox, peers, snapshot_begun_ns, compacted, installed, offers, ended }
+        Ok(RealMachine {
+            writer,
+            reader,
+            inbox,
+            reading,
+            replaying,
+            peers,
+            snapshot_begun_ns,
+            compacted,
+            installed,
+            offers,
+            ended,
+        })
     }
 
     /// Read a stored snapshot, for `Event::SnapshotRead`.
     pub fn read_snapshot(&self, index: u64, offer: Option<Message>) {
-        self.read_on_thread("read", move |reader| Event::SnapshotRead(index, reader.read_snapshot(index), offer));
+        self.read_on(&self.reading, move |reader| Event::SnapshotRead(index, reader.read_snapshot(index), offer));
     }
 
     /// Decode a snapshot from the leader, so that this node can answer heartbeats meanwhile.
     pub fn decode_snapshot(&self, message: Message, file: File) {
-        self.read_on_thread("decode", move |_| {
+        self.read_on(&self.reading, move |_| {
             let read = snapshot_file::read(&file);
             Event::SnapshotDecoded(message, file, read.into())
         });
     }
 
-    fn read_on_thread(&self, name: &str, read: impl FnOnce(&Reader) -> Event + Send + 'static) {
+    fn read_on(&self, worker: &Worker, read: impl FnOnce(&Reader) -> Event + Send + 'static) {
         let (reader, inbox) = (self.reader.clone(), self.inbox.clone());
-        threads::start(name, move || inbox.put(read(&reader)));
+        worker.run(move || inbox.put(read(&reader)));
     }
 }
 
@@ -119,8 +138,7 @@ impl Machine for RealMachine {
     fn make_snapshot(&mut self, index: u64) {
         self.snapshot_begun_ns = Some(clock_ns());
         let inbox = self.inbox.clone();
-        self.read_on_thread("replay", move |reader| {
-            system::lower_priority_of_thread();
+        self.read_on(&self.replaying, move |reader| {
             let reason = match snapshot_file::make(reader, index) {
                 Ok(made) => return Event::SnapshotMade(index, made),
                 Err(reason) => reason,
@@ -134,7 +152,7 @@ impl Machine for RealMachine {
     }
 
     fn read_entries(&mut self, first: u64, last: u64) {
-        self.read_on_thread("read", move |reader| {
+        self.read_on(&self.reading, move |reader| {
             Event::EntriesRead(first, reader.read_entries(first, last, PIECE_BYTES).map_err(|error| explain(&error)))
         });
     }

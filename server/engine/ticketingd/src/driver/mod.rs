@@ -15,6 +15,7 @@ pub mod open_node;
 mod pace;
 pub mod peers;
 mod queues;
+pub mod shortage;
 pub mod signals;
 pub mod snapshot_waiters;
 pub mod socket;
@@ -168,7 +169,7 @@ impl<C: Core> Server<C> {
             web,
             admin,
             tls,
-            watcher: threads::start_watching(watcher, move || _ = waker.wake()),
+            watcher: threads::start_watching(watcher, move || _ = waker.wake())?,
             queues: Queues::default(),
             pace: Pace::default(),
             trims: Trims::default(),

@@ -83,13 +83,13 @@ impl NodeDriver {
         let writer = Writer::start(store, is_gone, {
             let inbox = inbox.clone();
             move |event| inbox.put(Event::Writer(event))
-        });
+        })?;
         Ok(NodeDriver {
             node,
             counts,
             is_new,
             interpreter: Interpreter::default(),
-            machine: RealMachine::new(writer, reader, inbox),
+            machine: RealMachine::new(writer, reader, inbox)?,
             events,
             watch,
             snapshot_waiters: SnapshotWaiters::default(),
@@ -108,7 +108,8 @@ impl NodeDriver {
         tls: Option<Tls>,
         registry: Registry,
     ) -> io::Result<()> {
-        let plumbing = Plumbing { registry, waker: self.machine.inbox.1.clone(), reader: self.machine.reader.clone() };
+        let RealMachine { inbox, reader, reading, .. } = &self.machine;
+        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
         self.machine.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
         tls.iter().for_each(|tls| self.use_peer_tls(tls));
         Ok(())

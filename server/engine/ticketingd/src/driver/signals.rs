@@ -39,7 +39,7 @@ impl Signals {
                 _ = writeln!(io::stderr(), "ticketingd: stopped before it could listen; DNS or the disk may be slow");
                 std::process::exit(0);
             }
-        });
+        })?;
         let result = start();
         drop(is_starting);
         _ = watchdog.join();

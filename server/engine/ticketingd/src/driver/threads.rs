@@ -1,7 +1,9 @@
 //! Starts threads for what may block. Every server has two: one writes the log lines, and one reads the
 //! files that have changed.
+//!
+//! All threads are started with the server and last as long, so a limit on processes can't stop a running one.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{channel, sync_channel, Receiver, RecvTimeoutError, Sender};
 use std::sync::Arc;
@@ -10,31 +12,59 @@ use std::time::Duration;
 
 use mio::Waker;
 
+use super::shortage;
 use super::system::clock_ns;
 use super::watch::{Update, Watcher};
 
+/// Each stack counts in full against `ulimit -v` and `ulimit -d`.
+const STACK_BYTES: usize = 512 << 10;
 const QUEUED_LINES_MAX: usize = 4096;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
-    std::thread::Builder::new().name(name.into()).spawn(run).expect("the system can't start a thread")
+/// Only call this while the server starts.
+pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    let builder = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
+    builder.spawn(run).map_err(|error| shortage::of_threads(&error))
 }
 
-/// Work on a thread of its own. If the task is dropped, so is its result.
-pub struct Task<T>(Receiver<T>);
+/// A thread that runs jobs in order. It ends when its jobs are done and all clones are dropped.
+#[derive(Clone)]
+pub struct Worker(Sender<Box<dyn FnOnce() + Send>>);
 
-impl<T: Send + 'static> Task<T> {
-    /// `waker` is woken once the result is there.
-    pub fn start(name: &str, waker: &Arc<Waker>, work: impl FnOnce() -> T + Send + 'static) -> Self {
+impl Worker {
+    pub fn start(name: &str) -> io::Result<Self> {
+        let (jobs, queued) = channel::<Box<dyn FnOnce() + Send>>();
+        start(name, move || queued.into_iter().for_each(|job| job()))?;
+        Ok(Worker(jobs))
+    }
+
+    pub fn run(&self, job: impl FnOnce() + Send + 'static) {
+        _ = self.0.send(Box::new(job));
+    }
+
+    /// Wait until the jobs that were queued before are done.
+    pub fn wait(&self) {
+        let (done, is_done) = sync_channel::<()>(0);
+        self.run(move || drop(done));
+        _ = is_done.recv();
+    }
+
+    /// Queue a job that has a result. `waker` is woken once the result is there.
+    pub fn task<T: Send + 'static>(&self, waker: &Arc<Waker>, work: impl FnOnce() -> T + Send + 'static) -> Task<T> {
         let ((done, result), waker) = (sync_channel(1), waker.clone());
-        start(name, move || {
+        self.run(move || {
             _ = done.send(work());
             _ = waker.wake();
         });
         Task(result)
     }
+}
 
+/// A worker's job. If the task is dropped, so is its result.
+pub struct Task<T>(Receiver<T>);
+
+impl<T> Task<T> {
     pub fn result(&self) -> Option<T> {
         self.0.try_recv().ok()
     }
@@ -42,12 +72,12 @@ impl<T: Send + 'static> Task<T> {
 
 /// Start the thread that writes to standard error. Return a function that queues a line or drops it,
 /// and one that waits for the queued lines after the first function has been dropped.
-pub fn start_log() -> (impl FnMut(String), impl FnOnce()) {
+pub fn start_log() -> io::Result<(impl FnMut(String), impl FnOnce())> {
     let (lines, queued) = sync_channel::<String>(QUEUED_LINES_MAX);
     let (finished, has_finished) = channel();
     let dropped = Arc::new(AtomicU64::new(0));
     let counter = dropped.clone();
-    std::thread::spawn(move || {
+    start("log", move || {
         let mut reported = 0;
         for mut line in queued {
             if dropped.load(Relaxed) != reported {
@@ -59,20 +89,23 @@ pub fn start_log() -> (impl FnMut(String), impl FnOnce()) {
             }
         }
         _ = finished.send(());
-    });
+    })?;
     let write = move |line| {
         if lines.try_send(line).is_err() {
             counter.fetch_add(1, Relaxed);
         }
     };
-    (write, move || _ = has_finished.recv_timeout(FLUSH_TIMEOUT))
+    Ok((write, move || _ = has_finished.recv_timeout(FLUSH_TIMEOUT)))
 }
 
 /// Start the thread that watches the files. A message to the returned sender reloads them at once.
 /// `wake` is called after each update.
-pub fn start_watching(mut watcher: Watcher, wake: impl Fn() + Send + 'static) -> (Sender<()>, Receiver<Update>) {
+pub fn start_watching(
+    mut watcher: Watcher,
+    wake: impl Fn() + Send + 'static,
+) -> io::Result<(Sender<()>, Receiver<Update>)> {
     let ((ask, asked), (updates, updated)) = (channel(), channel());
-    std::thread::spawn(move || loop {
+    start("watch", move || loop {
         let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
             Err(RecvTimeoutError::Disconnected) => return,
             result => result.is_ok(),
@@ -81,6 +114,6 @@ pub fn start_watching(mut watcher: Watcher, wake: impl Fn() + Send + 'static) ->
             _ = updates.send(update);
             wake();
         }
-    });
-    (ask, updated)
+    })?;
+    Ok((ask, updated))
 }

@@ -6,7 +6,6 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{
@@ -19,7 +18,7 @@ use ticketing_node::storage::directory::{Directory, OpenError};
 
 use super::nesting::refuse_if_nested;
 use super::Locked;
-use crate::driver::threads;
+use crate::driver::threads::Worker;
 
 const LOCK: &str = "lock";
 /// New files are filled with zeros in pieces of this size, which limits how long that delays a log sync.
@@ -37,8 +36,8 @@ struct RealDirectory {
     /// The file on which this process holds a lock.
     lock: Option<File>,
     files: Mutex<Files>,
-    /// The latest thread that frees disk space. Each waits for the previous one.
-    freeing: Mutex<Option<JoinHandle<()>>>,
+    /// Frees the disk space of deleted files.
+    freeing: Worker,
 }
 
 /// The files that are open for writing.
@@ -58,7 +57,7 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
         .map_err(|error| OpenError::Unusable(format!("data directory {label} can't be used: {}", explain(&error))))?;
     let path = std::path::absolute(path)?;
     let mut directory =
-        RealDirectory { label, path, folder, lock: None, files: Mutex::default(), freeing: Mutex::default() };
+        RealDirectory { label, path, folder, lock: None, files: Mutex::default(), freeing: Worker::start("free")? };
     directory.hold(only_check)?;
     let directory = Arc::new(directory);
     Ok(Locked { directory: directory.clone(), is_gone: Arc::new(move || directory.is_gone()) })
@@ -191,8 +190,7 @@ impl Directory for RealDirectory {
     fn create(&self, name: &str, size: usize) -> io::Result<()> {
         self.forget(name);
         // If the disk is nearly full, the new file needs the space of the deleted ones.
-        let freeing = locked(&self.freeing).take();
-        _ = freeing.map(JoinHandle::join);
+        self.freeing.wait();
         let file = self.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)?;
         let (zeros, mut pace) = (vec![0; size.min(CHUNK_BYTES)], Pace::new(&file, CHUNK_BYTES));
         for offset in (0..size).step_by(CHUNK_BYTES) {
@@ -234,13 +232,8 @@ impl Directory for RealDirectory {
         if let Some(file) = large {
             // Otherwise, a truncated file could reappear after a crash.
             self.sync_directory()?;
-            let mut freeing = locked(&self.freeing);
-            let previous = freeing.take();
-            *freeing = Some(threads::start("free", move || {
-                _ = previous.map(JoinHandle::join);
-                // Closing the file frees whatever is left.
-                _ = free(&file);
-            }));
+            // Closing the file frees whatever is left.
+            self.freeing.run(move || _ = free(&file));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use ticketing_node::storage::replaced::write_replaced;
 use ticketing_node::storage::stop_files::{write_stop_file, StopFile};
 use ticketing_node::storage::store::{is_full, stage_snapshot, Store};
 
-use crate::driver::threads;
+use crate::driver::threads::{self, Worker};
 
 /// A group takes no more saves once it has this size.
 const GROUP_BYTES: usize = 4 << 20;
@@ -85,17 +85,17 @@ impl Shared {
 pub struct Writer {
     jobs: Sender<Job>,
     shared: Arc<Shared>,
-    /// Each thread that stages a snapshot has a clone of the sender, so the receiver shows when all have ended.
-    stagers: (Sender<()>, Receiver<()>),
+    /// Writes the files of this node's snapshots.
+    stager: Worker,
 }
 
 impl Writer {
-    /// Start the thread. It calls `is_gone` before each write, and now and then if it is idle.
+    /// Start the threads. The writer calls `is_gone` before each write, and now and then if it is idle.
     pub fn start(
         mut store: Store,
         is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
         tell: impl Fn(Event) + Send + Sync + 'static,
-    ) -> Self {
+    ) -> io::Result<Self> {
         let (jobs, queued) = channel();
         let shared = Arc::new(Shared {
             directory: store.directory().clone(),
@@ -103,19 +103,19 @@ impl Writer {
             tell: Box::new(tell),
             staging: Mutex::default(),
         });
-        let wake = jobs.clone();
+        let (wake, segments, stager) = (jobs.clone(), Worker::start("segment")?, Worker::start("snapshot")?);
         store.in_background = Box::new(move |task| {
-            let wake = wake.clone();
-            let thread = threads::start("segment", move || {
+            let (wake, segments) = (wake.clone(), segments.clone());
+            segments.run(move || {
                 task();
                 _ = wake.send(Job::Look);
             });
-            Box::new(move || _ = thread.join())
+            Box::new(move || segments.wait())
         });
         let mut thread =
             Thread { store, shared: shared.clone(), queued, was_full: false, unwritten: None, measured: None };
-        threads::start("wal", move || thread.run().unwrap_or_else(|error| thread.shared.fail(error)));
-        Writer { jobs, shared, stagers: channel() }
+        threads::start("wal", move || thread.run().unwrap_or_else(|error| thread.shared.fail(error)))?;
+        Ok(Writer { jobs, shared, stager })
     }
 
     /// Queue a job. If the writer has failed, the job is dropped.
@@ -125,15 +125,14 @@ impl Writer {
 
     /// Store a snapshot of this node. Another thread writes the file, so that the log doesn't wait.
     pub fn put_snapshot(&self, Compacted { snapshot, file, base_index }: Compacted) {
-        let (jobs, shared, running) = (self.jobs.clone(), self.shared.clone(), self.stagers.0.clone());
-        threads::start("snapshot", move || {
+        let (jobs, shared) = (self.jobs.clone(), self.shared.clone());
+        self.stager.run(move || {
             let stage = || stage_snapshot(&*shared.directory, snapshot.clone(), &file);
             match shared.check_log().and_then(|()| shared.while_staging(stage)) {
                 Ok(mark) => _ = jobs.send(Job::Mark(mark, base_index)),
                 Err(error) if is_temporary(&error) => (shared.tell)(Event::SnapshotStored(snapshot, false)),
                 Err(error) => shared.fail(error),
             }
-            drop(running);
         });
     }
 
@@ -145,9 +144,9 @@ impl Writer {
                 == Err(RecvTimeoutError::Disconnected)
         };
         // A snapshot that is being written must still get its mark.
-        let (running, stagers) = std::mem::replace(&mut self.stagers, channel());
-        drop(running);
-        let are_staged = has_ended(stagers);
+        let (staged, is_staged) = channel();
+        self.stager.run(move || drop(staged));
+        let are_staged = has_ended(is_staged);
         self.put(Job::Close(done));
         are_staged && has_ended(is_done)
     }

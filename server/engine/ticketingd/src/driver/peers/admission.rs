@@ -75,7 +75,8 @@ impl Peers {
             old.end(CONNECTED_AGAIN);
             self.pair_ended(node, old, now);
         }
-        self.admit(node, Pair::new(channels, Outbox::new(self.reader.clone(), self.waker.clone())), now);
+        let outbox = Outbox::new(self.reader.clone(), self.reading.clone(), self.waker.clone());
+        self.admit(node, Pair::new(channels, outbox), now);
     }
 
     fn admit(&mut self, node: &mut Node, mut pair: Pair, now: u64) {

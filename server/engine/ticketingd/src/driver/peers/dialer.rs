@@ -1,6 +1,6 @@
 //! Opens the two connections to a node in a higher slot, and opens them again whenever they end.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -59,12 +59,12 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    pub fn new(slot: u8, address: &Address) -> Self {
+    pub fn new(slot: u8, address: &Address) -> io::Result<Self> {
         let Address::Tcp(host, port) = address else { unreachable!("peers have TCP addresses") };
-        Dialer {
+        Ok(Dialer {
             slot,
             address: address.to_string(),
-            name: PeerName::new(host.clone(), *port),
+            name: PeerName::new(host.clone(), *port)?,
             numbers: [0; 2],
             phase: Phase::Pausing(0),
             untried: Vec::new(),
@@ -72,7 +72,7 @@ impl Dialer {
             pause_ns: RETRY_NS.0,
             logged: String::new(),
             unlogged: None,
-        }
+        })
     }
 
     pub fn due_ns(&self, now: u64) -> u64 {
@@ -167,7 +167,7 @@ impl Dialer {
     }
 }
 
-fn are_connected(streams: &[TcpStream]) -> std::io::Result<bool> {
+fn are_connected(streams: &[TcpStream]) -> io::Result<bool> {
     let mut are_all = true;
     for stream in streams {
         match stream.take_error()?.map_or_else(|| stream.peer_addr(), Err) {

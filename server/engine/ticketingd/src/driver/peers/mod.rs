@@ -39,6 +39,7 @@ use self::pair::{News, Pair, BULK, CONTROL};
 use super::listener::Listener;
 use super::socket::Socket;
 use super::system::{clock_ns, random};
+use super::threads::Worker;
 use super::Source;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::tls::{Configs, Tls};
@@ -69,6 +70,8 @@ pub struct Plumbing {
     pub registry: Registry,
     pub waker: Arc<Waker>,
     pub reader: Reader,
+    /// The thread on which `reader` is used.
+    pub reading: Worker,
 }
 
 pub struct Peers {
@@ -100,6 +103,7 @@ pub struct Peers {
     registry: Registry,
     waker: Arc<Waker>,
     reader: Reader,
+    reading: Worker,
 }
 
 /// Log an event about the peer at `address`.
@@ -127,7 +131,7 @@ impl Peers {
         node: &Node,
         settings: &ClusterSettings,
         mut listeners: Vec<Listener>,
-        Plumbing { registry, waker, reader }: Plumbing,
+        Plumbing { registry, waker, reader, reading }: Plumbing,
     ) -> std::io::Result<Self> {
         for listener in &mut listeners {
             registry.register(listener.source(), Source::Peer(LISTENERS).into(), Interest::READABLE)?;
@@ -143,7 +147,7 @@ impl Peers {
             secrets: Vec::new(),
             tls: None,
             listeners,
-            dialers: higher.map(|(slot, address)| Dialer::new(slot, address)).collect(),
+            dialers: higher.map(|(slot, address)| Dialer::new(slot, address)).collect::<Result<_, _>>()?,
             loose: Vec::new(),
             pairs: BTreeMap::new(),
             copies: Copies::default(),
@@ -155,6 +159,7 @@ impl Peers {
             registry,
             waker,
             reader,
+            reading,
         };
         peers.use_secrets(&settings.secrets);
         Ok(peers)

@@ -1,13 +1,14 @@
 //! Resolves a peer's host name, so that slow or failing DNS doesn't keep nodes apart.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 
 use mio::Waker;
 use ticketing_node::{explain, SECOND};
 
-use crate::driver::threads::Task;
+use crate::driver::threads::{Task, Worker};
 
 /// How long a new look-up may delay dialling, if an earlier answer is known.
 const FRESH_NS: u64 = SECOND / 4;
@@ -25,22 +26,25 @@ pub struct PeerName {
     port: u16,
     known: Vec<SocketAddr>,
     failure: String,
+    /// Each name has its own thread, because a look-up may hang. An IP address needs none.
+    resolver: Option<Worker>,
     /// The look-up in progress, and when it began.
     running: Option<(Task<Answer>, u64)>,
     warned: BTreeSet<String>,
 }
 
 impl PeerName {
-    pub fn new(host: String, port: u16) -> Self {
+    pub fn new(host: String, port: u16) -> io::Result<Self> {
         let known = Vec::from_iter(host.parse().map(|ip: IpAddr| SocketAddr::new(ip, port)));
-        PeerName { host, port, known, failure: String::new(), running: None, warned: BTreeSet::new() }
+        let resolver = known.is_empty().then(|| Worker::start("dns")).transpose()?;
+        Ok(PeerName { host, port, known, failure: String::new(), resolver, running: None, warned: BTreeSet::new() })
     }
 
     /// Start a look-up, unless one is running or none is needed.
     pub fn refresh(&mut self, waker: &Arc<Waker>, now: u64) {
-        if self.running.is_none() && self.host.parse::<IpAddr>().is_err() {
+        if let (None, Some(resolver)) = (&self.running, &self.resolver) {
             let name = (self.host.clone(), self.port);
-            self.running = Some((Task::start("dns", waker, move || resolve(name)), now));
+            self.running = Some((resolver.task(waker, move || resolve(name)), now));
         }
     }
 
@@ -103,7 +107,7 @@ mod tests {
     fn only_the_first_look_up_is_awaited_and_not_for_ever() {
         let mut poll = mio::Poll::new().unwrap();
         let waker = Arc::new(Waker::new(poll.registry(), mio::Token(0)).unwrap());
-        let mut name = PeerName::new("localhost".into(), 1);
+        let mut name = PeerName::new("localhost".into(), 1).unwrap();
         name.refresh(&waker, 0);
         assert!(name.is_awaited(AWAITED_NS - 1) && !name.is_awaited(AWAITED_NS));
         poll.poll(&mut mio::Events::with_capacity(1), None).unwrap();

@@ -15,7 +15,7 @@ use ticketing_node::raft::messages::{size_of_all, Body, Entry, InstallSnapshot, 
 use ticketing_node::storage::reader::Reader;
 
 use super::channel::Channel;
-use crate::driver::threads::Task;
+use crate::driver::threads::{Task, Worker};
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// The most frames that one call sends, so that a fast peer can't keep the event loop from its other work.
@@ -42,6 +42,7 @@ pub struct Outbox {
     reading: Option<Task<Result<Vec<Entry>, Unreadable>>>,
     upload: Option<Upload>,
     reader: Reader,
+    worker: Worker,
     waker: Arc<Waker>,
 }
 
@@ -53,8 +54,8 @@ fn entries_of(message: &mut Message) -> &mut [Entry] {
 }
 
 impl Outbox {
-    pub fn new(reader: Reader, waker: Arc<Waker>) -> Self {
-        Outbox { appends: VecDeque::new(), bytes: 0, reading: None, upload: None, reader, waker }
+    pub fn new(reader: Reader, worker: Worker, waker: Arc<Waker>) -> Self {
+        Outbox { appends: VecDeque::new(), bytes: 0, reading: None, upload: None, reader, worker, waker }
     }
 
     pub fn add(&mut self, mut append: Message) {
@@ -109,7 +110,7 @@ impl Outbox {
         let reading = self.reading.get_or_insert_with(|| {
             let reader = self.reader.clone();
             let read = move || reader.read_entries(first, last, usize::MAX).map_err(|error| Unreadable(first, error));
-            Task::start("read", &self.waker, read)
+            self.worker.task(&self.waker, read)
         });
         let Some(result) = reading.result() else { return Ok(false) };
         self.reading = None;
