@@ -14,16 +14,18 @@ import ticketing.sync
 from conftest import LONG, UNIT
 from programs import run_program
 from ticketing._driver import runner, thread
-from ticketing._host.threads import HAS_BELL, SocketPair
+from ticketing._host import threads
+from ticketing._host.threads import HAS_EVENTFD, SocketPair
 from ticketing._options import Options
 from ticketing_server.testing import ServerThread
 
-needs_bell = pytest.mark.skipif(not HAS_BELL, reason="only Linux has the bell")
+needs_bell = pytest.mark.skipif(not HAS_EVENTFD, reason="only Linux has a bell for callers")
 
 
 @pytest.fixture(params=[pytest.param(True, marks=needs_bell), False], ids=["Linux", "elsewhere"])
 def _each_platform(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(thread, "HAS_BELL", request.param)
+    monkeypatch.setattr(thread, "HAS_EVENTFD", request.param)
+    monkeypatch.setattr(threads, "HAS_EVENTFD", request.param)
 
 
 @pytest.fixture
@@ -90,6 +92,18 @@ def test_a_ring_for_an_earlier_call_does_not_end_the_next(server: ServerThread) 
             with pytest.raises(ticketing.WaitTimeoutError):
                 client.acquire("k", wait_timeout=0.01)
         assert bells == [bell]
+
+
+@needs_bell
+def test_a_client_uses_two_descriptors_besides_its_connection(server: ServerThread) -> None:
+    program = """
+        import os, ticketing.sync
+
+        before = len(os.listdir("/proc/self/fd"))
+        with ticketing.sync.connect() as client, client.acquire("k"):
+            print(len(os.listdir("/proc/self/fd")) - before)
+    """
+    assert run_program(program, server.url).stdout == "3\n"
 
 
 @needs_bell

@@ -1,4 +1,4 @@
-"""Runs the core on a thread of its own, with `epoll` or `poll` and non-blocking sockets.
+"""Runs the core on a thread of its own, with `poll` and non-blocking sockets.
 
 The thread runs none of the program's code, and uses nothing that gevent or eventlet replace.
 """
@@ -6,7 +6,6 @@ The thread runs none of the program's code, and uses nothing that gevent or even
 from __future__ import annotations
 
 import _socket
-import select
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -19,7 +18,7 @@ from ticketing._core.settings import CoreSettings
 from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
 from ticketing._driver.hook import HookThread, call_hook
 from ticketing._host.log import log
-from ticketing._host.threads import HAS_BELL, Bell, SocketPair, native
+from ticketing._host.threads import HAS_EVENTFD, READABLE, WRITABLE, Bell, native
 from ticketing._transport.connection import Connection
 from ticketing._transport.sockets import new_socket
 
@@ -27,47 +26,9 @@ if TYPE_CHECKING:
     from ticketing._options import OnEvent
     from ticketing._tls import Tls
 
-_READABLE = getattr(select, "POLLIN", 1)
-_WRITABLE = getattr(select, "POLLOUT", 4)
-_EITHER = _READABLE | _WRITABLE
 _MEMORY_TRIES = 100
 _MEMORY_PAUSE_S = 0.1
 _sleep = native("time", "sleep")
-
-
-class _SelectPoll:
-    """Stands in for `select.poll` on Windows."""
-
-    def __init__(self) -> None:
-        self._select = native("select", "select")
-        self._wanted: dict[int, int] = {}
-        self.register = self._wanted.__setitem__
-        self.unregister = self._wanted.__delitem__
-
-    def poll(self, timeout_ms: float) -> list[tuple[int, int]]:
-        writers = [fd for fd, events in self._wanted.items() if events & _WRITABLE]
-        readable, writable, failed = self._select(self._wanted, writers, writers, timeout_ms / 1000)
-        return [(fd, _READABLE) for fd in readable] + [(fd, _WRITABLE) for fd in writable + failed]
-
-
-class _PortableBell:
-    """Stands in for the driver's `Bell` on other systems than Linux."""
-
-    def __init__(self) -> None:
-        self._pair = SocketPair()
-        self.set = self._pair.wake
-        try:
-            self._poll = native("select", "poll")()
-        except AttributeError:
-            self._poll = _SelectPoll()
-        self.watch, self.unwatch = self._poll.register, self._poll.unregister
-        self.watch(self._pair.fd, _READABLE)
-
-    def wait(self, seconds: float) -> list[tuple[int, int]]:
-        ready: list[tuple[int, int]] = self._poll.poll(seconds * 1000)
-        if any(fd == self._pair.fd for fd, _ in ready):
-            self._pair.clear()
-        return ready
 
 
 class ThreadDriver(Driver):
@@ -76,9 +37,9 @@ class ThreadDriver(Driver):
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
         self.connections: dict[int, Connection] = {}
         """The client's connection and a scout's, by serial number."""
-        self._bell: Bell | _PortableBell | None = Bell() if HAS_BELL else _PortableBell()
+        self._bell: Bell | None = Bell()
         self._is_asleep = False
-        self.bells = [Bell()] if HAS_BELL else []
+        self.bells = [Bell()] if HAS_EVENTFD else []
         """The callers' bell, unless one has borrowed it. A bell each would use up descriptors."""
         self._on_event = on_event
         self.logs = HookThread("ticketing-logs")
@@ -146,10 +107,9 @@ class ThreadDriver(Driver):
         bell = self._bell
         assert bell is not None
         for connection in self.connections.values():
-            events = _READABLE if connection.is_connected and not connection.unsent else _EITHER
+            is_idle = connection.is_connected and not connection.unsent
+            events = READABLE if is_idle else READABLE | WRITABLE
             if events != connection.events:
-                if connection.events:
-                    bell.unwatch(connection.fd)
                 connection.events = events
                 bell.watch(connection.fd, events)
         now, wake_ns = now_ns(), self.core.next_deadline_ns()
@@ -170,13 +130,13 @@ class ThreadDriver(Driver):
     def _read_sockets(self) -> None:
         for connection in list(self.connections.values()):
             if connection.is_connected:
-                self._serve(connection, _READABLE)
+                self._serve(connection, READABLE)
 
     def _serve(self, connection: Connection, events: int) -> None:
         try:
             if not connection.is_connected:
                 connection.finish_connecting()
-            data = b"" if events == _WRITABLE else connection.receive()
+            data = b"" if events == WRITABLE else connection.receive()
         except OSError as error:
             self._lost(connection, error)
             return

@@ -15,6 +15,10 @@ import weakref
 from contextlib import suppress
 from typing import Any
 
+HAS_EVENTFD = hasattr(os, "eventfd")
+READABLE = getattr(select, "POLLIN", 1)
+WRITABLE = getattr(select, "POLLOUT", 4)
+
 
 def _patcher(module: str, name: str) -> Any:
     """Return a function that looks up the original, or None if nothing was replaced."""
@@ -98,48 +102,66 @@ class SocketPair:
             end.close()
 
 
-HAS_BELL = hasattr(os, "eventfd") and sys.platform == "linux"
+class _EventFd:
+    """Does the work of a `SocketPair` with one descriptor."""
 
-
-class Bell:
-    """Lets one thread at a time wait for a ring or for sockets. Linux only.
-
-    It needs fewer thread switches than a `Signal`. A thread that releases a lock keeps the GIL, so
-    the thread that it wakes must sleep again, but a ring releases the GIL first.
-
-    The descriptors close when the last reference goes, as those of a `SocketPair` do.
-    """
-
-    _fd = -1
+    fd = -1
     _close = staticmethod(native("os", "close"))
 
     def __init__(self) -> None:
-        self._epoll = native("select", "epoll")()
-        self._fd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-        # Each write is an edge, so nobody has to read the counter.
-        self._epoll.register(self._fd, select.EPOLLIN | select.EPOLLET)
+        self.fd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
 
-    def set(self) -> None:
-        """End the current wait, or else the next one. Thread-safe."""
-        os.eventfd_write(self._fd, 1)
+    def wake(self) -> None:
+        os.eventfd_write(self.fd, 1)
+
+    def clear(self) -> None:
+        with suppress(BlockingIOError):  # a forked child has read the counter
+            os.eventfd_read(self.fd)
+
+    def __del__(self) -> None:
+        if self.fd >= 0:
+            self._close(self.fd)
+
+
+class _SelectPoll:
+    """Stands in for `select.poll` on Windows."""
+
+    def __init__(self) -> None:
+        self._select = native("select", "select")
+        self._wanted: dict[int, int] = {}
+        self.register = self._wanted.__setitem__
+        self.unregister = self._wanted.__delitem__
+
+    def poll(self, timeout_ms: float) -> list[tuple[int, int]]:
+        writers = [fd for fd, events in self._wanted.items() if events & WRITABLE]
+        readable, writable, failed = self._select(self._wanted, writers, writers, timeout_ms / 1000)
+        return [(fd, READABLE) for fd in readable] + [(fd, WRITABLE) for fd in writable + failed]
+
+
+class Bell:
+    """Lets one thread at a time wait for a ring or for sockets.
+
+    It needs fewer thread switches than a `Signal`. A thread that releases a lock keeps the GIL, so
+    the thread that it wakes must sleep again, but a ring releases the GIL first.
+    """
+
+    def __init__(self) -> None:
+        self._waker = _EventFd() if HAS_EVENTFD else SocketPair()
+        self.set = self._waker.wake
+        """Ends the current wait, or else the next one. Thread-safe."""
+        try:
+            self._poll = native("select", "poll")()
+        except AttributeError:
+            self._poll = _SelectPoll()
+        self.watch, self.unwatch = self._poll.register, self._poll.unregister
+        self.watch(self._waker.fd, READABLE)
 
     def wait(self, seconds: float) -> list[tuple[int, int]]:
         """Wait up to `seconds`, and return the ready descriptors with their events."""
-        ready: list[tuple[int, int]] = self._epoll.poll(seconds, 4)
+        ready: list[tuple[int, int]] = self._poll.poll(seconds * 1000)
+        if (self._waker.fd, READABLE) in ready:
+            self._waker.clear()
         return ready
-
-    def watch(self, fd: int, events: int) -> None:
-        """Make these `poll` events of a socket end a wait."""
-        self._epoll.register(fd, events)
-
-    def unwatch(self, fd: int) -> None:
-        """Undo `watch`."""
-        with suppress(OSError):  # the program has closed the descriptor
-            self._epoll.unregister(fd)
-
-    def __del__(self) -> None:
-        if self._fd >= 0:
-            self._close(self._fd)
 
 
 class Signal:
