@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import signal
 import sys
@@ -81,6 +82,27 @@ def test_an_interrupt_at_any_step_leaves_nothing_behind(server: ServerThread) ->
         while use_and_keep(client, Tracer(steps + 1)):
             steps += 1
     assert steps > 100
+
+
+def test_a_release_that_has_begun_outlasts_an_interrupt_at_any_step(server: ServerThread) -> None:
+    """REQ-STOP-CLEAN: no `with` block protects this ticket."""
+    with ticketing.sync.connect(server.url, lease=10 * LONG) as client:
+        for step in itertools.count(1):
+            ticket, tracer = client.acquire("k"), Tracer(step)
+            try:
+                sys.settrace(
+                    lambda frame, *rest, tracer=tracer: (
+                        None if frame.f_code.co_name == "release" else tracer(frame, *rest)
+                    )
+                )
+                ticket.release()
+                break
+            except Interrupt:
+                pass
+            finally:
+                sys.settrace(None)
+            assert_free(client, tracer.moment)
+    assert step > 50
 
 
 @pytest.mark.skipif(not hasattr(signal, "setitimer"), reason="needs POSIX timers")

@@ -87,7 +87,14 @@ class Ticket(TicketFacts):
         Raise LostError if the ticket was already lost, for example because the client was closed.
         Raise AuthError if the server no longer accepts the secret; the release then stays queued.
         """
-        self._release(None)
+        try:
+            self._release(None)
+        except TicketingError:
+            raise
+        except BaseException:  # the interrupt may have come before the release was queued
+            with contextlib.suppress(TicketingError):
+                self._release(0)
+            raise
 
     def _release(self, seconds: float | None) -> None:
         self._check_process()

@@ -41,7 +41,7 @@ class Ticket(TicketFacts):
         """Release the ticket, so that the next waiter gets the key.
 
         This method waits for the server's reply, and is safe to call more than once. If you cancel
-        the call, the ticket is still released.
+        the call, the ticket is still released, unless its task is cancelled before it starts.
 
         If the server doesn't answer within `reply_timeout`, or by the end of the lease, the method
         returns and the client keeps trying in the background.
