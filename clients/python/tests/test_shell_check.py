@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import signal
 import socket
+import ssl
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -239,6 +241,23 @@ def test_tls(tmp_path: Path, server: ServerThread, check: Check) -> None:
         }.items():
             assert (code, column(found, "failed_step")) == (69, ["tls"])
             assert cause in found["problems"][0]
+
+
+def test_close_notify_ends_the_connection(tmp_path: Path, check: Check) -> None:
+    made = make_certificates(tmp_path)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(made.server_cert, made.server_key)
+
+    def notify_and_stay() -> None:
+        with context.wrap_socket(listener.accept()[0], server_side=True) as sock, suppress(OSError):
+            sock.unwrap()  # waits until the client hangs up
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        peer = threading.Thread(target=notify_and_stay)
+        peer.start()
+        _, found = check(f"ticketings://127.0.0.1:{listener.getsockname()[1]}", CA_FILE=made.ca)
+        peer.join()
+    assert "closed the connection" in found["problems"][0]
 
 
 @pytest.mark.slow

@@ -140,7 +140,8 @@ class Connection:
             self._in_time(lambda sock: sock.sendall(data))
 
     def _receive(self) -> bytes:
-        data = self._in_time(lambda sock: sock.recv(READ_BYTES))
+        is_ended = self._session is not None and self._session.is_ended
+        data = b"" if is_ended else self._in_time(lambda sock: sock.recv(READ_BYTES))
         if not data:
             raise EOFError("the server closed the connection")
         return data if self._session is None else self._session.decrypt(data)
