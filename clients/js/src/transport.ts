@@ -38,7 +38,8 @@ export function openSocket(
   if (net.isIP(name) === 0) options.servername = name; // SNI doesn't allow IP addresses.
   const socket = tls.connect(options);
   socket.setNoDelay(true);
-  socket.once("secureConnect", () => {
+  // The server speaks first. msw emits "secureConnect" before there is a certificate to check.
+  socket.once("data", () => {
     // Bun completes some handshakes without calling checkServerIdentity.
     const error = socket.authorized
       ? tls.checkServerIdentity(name, socket.getPeerCertificate())

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { copyFileSync, rmSync, writeFileSync } from "node:fs";
+import { Socket } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -137,4 +138,15 @@ test("REQ-TLS-REREAD: a pipe is read only once", async () => {
   const logger = { ...QUIET, warn: (text: string) => warnings.push(text) };
   await takeOne({ url: mutual.url, tls: { caFile, certFile: pipe }, logger });
   assert.deepEqual(warnings, []);
+});
+
+test("REQ-TLS-VERIFY: a tool such as msw may announce the handshake before it happens", async (t) => {
+  const real = Socket.prototype.connect;
+  t.mock.method(Socket.prototype, "connect", function (this: Socket, ...all: [never]) {
+    process.nextTick(() => this.emit("secureConnect"));
+    return real.apply(this, all);
+  });
+  await takeOne({ url: server.url, tls: { caFile } });
+  await assert.rejects(connect(server.url), /not trusted/);
+  await assert.rejects(connect({ url: other.url, tls: { caFile } }), /not trusted/);
 });
