@@ -44,6 +44,17 @@ test("REQ-HOST-STALL: a stall lengthens only the timeouts that it interrupts", (
   assert.deepEqual([earlier.outcome.kind, later.outcome.kind], ["timeout", "timeout"]);
 });
 
+test("REQ-SHUT-BOUND: a close allows for four stalls, and no more", () => {
+  const rig = new Rig().ready();
+  rig.hold();
+  const closed = rig.close();
+  for (let stalls = 0; stalls < 5; stalls += 1) {
+    assert.equal(closed.done, false);
+    rig.stall(1000);
+  }
+  assert.equal(closed.done, true);
+});
+
 test("REQ-HOST-EXPIRED: a lease counts a stall", () => {
   const rig = new Rig().ready();
   const ticket = rig.hold();

@@ -35,6 +35,8 @@ const UNWANTED = new ClosedError("the caller gave up");
 export class Ending {
   /** The time at which `close` stops waiting for the server's replies. */
   dueMs = NEVER;
+  /** A program that always blocks needs this many turns to reconnect and send its releases. */
+  excuses = 4;
   /** The reason new calls are rejected, or undefined while the client is open. */
   closedBecause: string | undefined;
   /** Whether the client is closing and still waiting for replies. */
