@@ -44,6 +44,7 @@ type core struct {
 	stalledNs int64
 
 	closeAlarm    alarm
+	closeCalledNs int64
 	opening       *call
 	openingUntil  int64
 	closing       []*call

@@ -162,7 +162,7 @@ func (c *core) close(waiting *call, nowNs int64) {
 		return
 	}
 	c.closedBecause = "the client is closed"
-	c.isClosing = true
+	c.isClosing, c.closeCalledNs = true, nowNs
 	c.settleCall(c.opening, newError(KindClosed, "%s", c.closedBecause))
 	c.opening = nil
 	c.writeOff(nowNs)

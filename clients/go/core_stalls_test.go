@@ -56,6 +56,18 @@ func TestAStallEndsALeaseButNotTheConnection(t *testing.T) {
 	}
 }
 
+// REQ-HOST-STALL REQ-SHUT-BOUND
+func TestCloseOutlastsOneStallButNotMany(t *testing.T) {
+	r := readyRig(t)
+	r.hold("k", 600_000, 9)
+	closed := newCall()
+	r.core.close(closed, r.now)
+	r.stall(time.Second)
+	r.waits(closed)
+	r.stall(time.Second)
+	r.succeeded(closed)
+}
+
 // REQ-HOST-STALL
 func TestRepeatedStallsGetAGraceOnlyOncePerSecondOfRunning(t *testing.T) {
 	var watch stallWatch

@@ -96,6 +96,18 @@ func TestABadLoggerDelaysNothing(t *testing.T) {
 	}
 }
 
+// REQ-HOST-APART
+func TestAFinalizerCanRelease(t *testing.T) {
+	s, ctx := sharedServer(t), testContext(t)
+	ticket, err := s.dial().Acquire(ctx, keyOf(t))
+	must(t, err)
+	released := make(chan error, 1)
+	runtime.SetFinalizer(new([64]byte), func(*[64]byte) { released <- ticket.Release(ctx) })
+	s.eventually("the finalizer has released", func() bool { runtime.GC(); return len(released) == 1 })
+	must(t, <-released)
+	s.expectEmpty()
+}
+
 func TestAHookThatEndsItsGoroutineGetsTheNextEvent(t *testing.T) {
 	s := sharedServer(t)
 	events := make(chan Event, 10)
