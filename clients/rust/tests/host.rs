@@ -12,6 +12,24 @@ use tokio::runtime::Builder;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
+/// REQ-HOST-APART
+#[test]
+fn a_hook_can_release_and_drop_tickets() {
+    let server = Server::start();
+    let (give, given) = mpsc::channel::<[blocking::Ticket; 2]>();
+    let (given, (tell, told)) = (Mutex::new(given), mpsc::channel());
+    let builder = Client::builder().url(&server.url).on_event(move |_| {
+        if let Ok([released, _dropped]) = given.lock().unwrap().try_recv() {
+            tell.send(released.release()).unwrap();
+        }
+    });
+    let client = builder.connect_blocking().unwrap();
+    give.send(["a", "b"].map(|key| client.acquire(key).lease(HOUR).wait().unwrap())).unwrap();
+    drop(client.acquire("c").wait().unwrap());
+    told.recv_timeout(patience()).unwrap().unwrap();
+    client.acquire("b").wait_timeout(patience()).wait().unwrap().release().unwrap();
+}
+
 /// REQ-HOST-APART: the logger blocks on the loss of one ticket, and another is still renewed.
 #[test]
 fn a_blocked_logger_delays_no_renewal() {

@@ -245,8 +245,9 @@ impl Core {
     }
 
     fn limit_close(&mut self, now_ns: i64) {
-        let due_ns = now_ns + i64::from(CLIENT_CLOSE_TIMEOUT_MS) * NS_PER_MS;
-        self.deadlines.set(&mut self.close_alarm, Owner::Close, due_ns);
+        let timeout_ns = i64::from(CLIENT_CLOSE_TIMEOUT_MS) * NS_PER_MS;
+        self.close_limit_ns = now_ns + 2 * timeout_ns;
+        self.deadlines.set(&mut self.close_alarm, Owner::Close, now_ns + timeout_ns);
     }
 
     /// Marks all tickets as lost and fails pending calls when the client closes. Then queues

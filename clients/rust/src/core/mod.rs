@@ -116,6 +116,8 @@ pub(crate) struct Core {
     closing: Vec<Call>,
     is_closing: bool,
     close_alarm: Alarm,
+    /// Once `close_alarm` has reached this time, stalls no longer postpone it.
+    close_limit_ns: i64,
     /// Whether the end of the runtime closed the client. Tickets may then be dropped later.
     has_exited: bool,
     /// The total time in which the client could not run.
@@ -151,6 +153,7 @@ impl Core {
             closing: Vec::new(),
             is_closing: false,
             close_alarm: Alarm::default(),
+            close_limit_ns: 0,
             has_exited: false,
             stalled_ns: 0,
             closed: None,

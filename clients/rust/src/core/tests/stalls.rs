@@ -51,6 +51,17 @@ fn after_a_stall_the_client_pings_at_once_and_then_judges_the_silence() {
     assert_eq!(rig.disconnects.len(), 1);
 }
 
+/// REQ-HOST-STALL REQ-SHUT-BOUND
+#[test]
+fn close_outlasts_one_stall_but_not_many() {
+    let (mut rig, _) = Rig::hold(Some(600_000));
+    rig.enter(|core, now_ns| core.close(None, now_ns));
+    rig.stall(1_000);
+    assert!(!rig.core.has_ended());
+    rig.stall(1_000);
+    assert!(rig.core.has_ended());
+}
+
 /// REQ-HOST-EXPIRED
 #[test]
 fn a_lease_counts_a_stall() {
