@@ -162,6 +162,23 @@ static void a_client_that_is_always_late_still_times_out(void)
     rig_end(&rig);
 }
 
+/* REQ-HOST-STALL REQ-SHUT-BOUND */
+static void close_outlasts_one_stall_but_not_many(void)
+{
+    struct rig rig;
+    connect_to(&rig, TICKETING_ROLE_STANDALONE, 3600);
+    struct tk_call *waiting = rig_acquire(&rig, "k", 600000, 60000, 0), *closing = rig_call();
+    CHECK(rig_sent(&rig));
+    tk_core_close(rig.core, closing, rig.now_ns);
+    rig_wait(&rig, 3000);
+    CHECK(!closing->is_done);
+    rig_wait(&rig, 3000);
+    CHECK(closing->is_done);
+    rig_free(waiting);
+    rig_free(closing);
+    rig_end(&rig);
+}
+
 /* REQ-HOST-STALL */
 static void an_attempt_that_the_server_ends_during_a_stall_is_repeated_once(void)
 {
@@ -188,6 +205,7 @@ int main(void)
     RUN(a_late_timer_is_excused_once);
     RUN(a_late_client_gets_time_to_finish_what_it_began);
     RUN(a_client_that_is_always_late_still_times_out);
+    RUN(close_outlasts_one_stall_but_not_many);
     RUN(an_attempt_that_the_server_ends_during_a_stall_is_repeated_once);
     return 0;
 }

@@ -183,6 +183,33 @@ TEST(cancelled_threads_leave_nothing)
     shared().expect_empty();
 }
 
+TEST(a_cancelled_thread_still_releases)
+{
+    Client client(shared().url(), shared().patient());
+    Ticket held = client.acquire("k", lease(1h));
+    auto release = [](void *given) -> void * {
+        pthread_cancel(pthread_self());
+        ticketing_release(static_cast<ticketing_ticket *>(given), nullptr);
+        return nullptr;
+    };
+    pthread_t thread;
+    CHECK(pthread_create(&thread, nullptr, release, held.get()) == 0 && pthread_join(thread, nullptr) == 0);
+    shared().expect_empty();
+}
+
+TEST(a_hook_can_destroy_a_ticket)
+{
+    std::optional<Ticket> held;
+    ticketing::Options options = shared().patient();
+    options.on_event = [&](const ticketing_event &) { held.reset(); };
+    Client client(shared().url(), options);
+    Ticket first = client.acquire("a", lease(1h));
+    held = std::move(first);
+    client.acquire("b").release();
+    CHECK(!held);
+    shared().expect_empty();
+}
+
 TEST(a_new_connection_has_a_new_descriptor)
 {
     Client client(shared().url(), shared().patient());
