@@ -54,6 +54,11 @@ OTHERS = (
         _module("pytest", "-qs", f"{DAEMON_TESTS}/test_taking_turns.py", "--turns=200"),
     ),
     LongRun(
+        "one-core",
+        "On one core, ticketingd keeps 100,000 tickets and its disk's bound in a ten-minute flood.",
+        _module("pytest", "-qs", f"{DAEMON_TESTS}/test_one_core.py", "--flood-seconds=600"),
+    ),
+    LongRun(
         "faults-native",
         "For 30 minutes, three ticketingd fail in turn, and no client sees a violation.",
         _module("bench.soak.faults", "--nodes=native", "--slots=3"),

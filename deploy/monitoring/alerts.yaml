@@ -224,10 +224,10 @@ groups:
           summary: Clients send more than {{ $labels.instance }} can commit.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#the-disk-is-slow
       - alert: TicketingLogGrows
-        expr: ticketing_wal_bytes > 1e9
-        for: 10m
+        expr: ticketing_wal_room_bytes < 1e8
+        for: 1m
         labels:
           severity: warning
         annotations:
-          summary: The log of {{ $labels.instance }} has {{ $value | humanize1024 }}B. Snapshots fail, or there are millions of tickets.
+          summary: The log of {{ $labels.instance }} has room for only {{ $value | humanize1024 }}B more. The disk is nearly full, or snapshots are late.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#the-log-grows

@@ -131,6 +131,10 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
         on_all_nodes("ticketing_raft_peer_round_trip_seconds", "0.1x20", 'peer="1"'),
         {},
     ),
+    "a disk is nearly full": (
+        server("c") | {name("ticketing_wal_room_bytes", "c"): "2e8x7 9e7x12"},
+        {"TicketingLogGrows": 1},
+    ),
     "nothing is committed": (log("3x20", "7x20"), {"TicketingNothingCommitted": 1}),
     "a busy log": (log("3x20", "7+100x20"), {}),
     "an idle log": (log(ZERO, "7x20"), {}),

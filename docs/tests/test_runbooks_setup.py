@@ -37,8 +37,9 @@ def new_client(site: Site, reader: Reader, source: Machine) -> Machine:
 
 
 @follows(
-    "server.md", "server.md#start-the-server", "server.md#check-the-server", "server.md#memory"
-)
+    "server.md", "server.md#start-the-server", "server.md#check-the-server", "server.md#memory",
+    "server.md#disk-space",
+)  # fmt: skip
 def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     server = site.connect()
     make, start = reader.blocks("server.md#start-the-server")
@@ -63,6 +64,7 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     client.run("ticketing acquire first")
     client.run("ticketing acquire --no-wait second", code=69)
     assert re.search(r'result="overloaded"\S* [1-9]', reader.get(server, "/metrics"))
+    assert re.search(r"(?m)^ticketing_wal_room_bytes [1-9]", reader.get(server, "/metrics"))
 
 
 @follows(

@@ -30,7 +30,7 @@ from ticketing_sim.disk import Crashed, SimDirectory
 from ticketing_sim.disk_writer import DiskWriter, Write
 from ticketing_sim.host import PORT, Host, ServerEnd
 from ticketing_sim.node_view import Node
-from ticketing_sim.program import POLICY, SIZES, Program
+from ticketing_sim.program import POLICY, SIZES, SMALL_LOG_BYTES, Program
 from ticketing_sim.raft_checks import Durable
 from ticketing_sim.schedule import MS, Broken, Clock
 from ticketing_sim.streams import Stream
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 
 _HALVES = 0.05
 """The probability that a frame from a peer is split across two socket reads."""
+_SMALL_LOGS = 0.25
+"""The probability that a node's log has so low a limit that a late snapshot slows it down."""
 _GOOD_REASONS = ("was removed", "belongs to cluster", REASONS[RETIRED])
 """The reasons for which a node may stop itself. Any other one means that it has lost its state."""
 
@@ -68,6 +70,8 @@ class ClusterHost(Host):
         self.policy = POLICY if is_copied else replace(POLICY, copy_cost=-1)
         """Decides whether small snapshots are created by the node itself or by a separate
         process."""
+        if cluster.world.stream(f"log limit n{slot}").random() < _SMALL_LOGS:
+            self.policy = replace(self.policy, log_bytes=SMALL_LOG_BYTES)
         self.directory = SimDirectory(random)
         self.writer = DiskWriter(self)
         self.node_id = 0
@@ -317,7 +321,7 @@ class ClusterHost(Host):
         for save in write.saves:
             durable.take(save)
         if write.snapshot is not None:
-            self.node.snapshot_stored(write.snapshot[0])
+            self.node.snapshot_stored(write.snapshot[0], self.begin_turn())
             durable.snapshot_index = max(durable.snapshot_index, write.snapshot[0].index)
         if write.saves:
             self.node.send_synced(write.saves[-1].number)

@@ -69,8 +69,8 @@ class PythonNode(ClusterNode):
     def rebuild_snapshot(self, index: int) -> tuple[bytes, bytes]:
         return make_from(self._host.directory, index)
 
-    def snapshot_stored(self, snapshot: Snapshot) -> None:
-        self._interpreter.snapshot_stored(snapshot)
+    def snapshot_stored(self, snapshot: Snapshot, now_ns: int) -> None:
+        self._interpreter.snapshot_written(self, snapshot, True, now_ns)
 
     def file_of(self, snapshot: Snapshot) -> bytes | None:
         return self._interpreter.file_of(snapshot)

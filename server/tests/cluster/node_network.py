@@ -184,6 +184,7 @@ class Host:
 
     def turn(self) -> None:
         """Let the node process its pending input, and perform the I/O that it requests."""
+        stored = self.disk.snapshot
         outputs, self.deadline = self.interpreter.run_turn(self.node, self.now)
         for output in outputs:
             if output.connection in self.clients:
@@ -191,6 +192,8 @@ class Host:
         self.events += [event.name for event in self.node.serving.take_events()]
         if self.syncs and self.unsynced:
             self.network.syncing.append(self)
+        if self.disk.snapshot is not stored:
+            self.turn()
 
     def send(self, message: Message | Found) -> None:
         self.network.messages.append(message)
@@ -203,6 +206,7 @@ class Host:
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         self.disk.snapshot, self.disk.file = snapshot, file
         self.disk.entries = {i: e for i, e in self.disk.entries.items() if i > base_index}
+        self.interpreter.snapshot_written(self.node, snapshot, True, self.now)
 
     def make_snapshot(self, index: int) -> None:
         self.network.making.append((self, index))

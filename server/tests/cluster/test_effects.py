@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from node_network import Network
 from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.cluster.values import Compacted, NodeEffects, Stop
 from ticketing_server.raft.configuration import Configuration
@@ -81,10 +82,12 @@ def test_the_file_of_an_own_snapshot_is_there_until_it_is_on_disk() -> None:
     interpreter = Interpreter(Recorder())
     for index in (5, 7):
         interpreter.carry_out(NodeEffects(compacted=Compacted(snapshot(index), b"%d" % index)))
-    interpreter.snapshot_stored(snapshot(5))
+    node = Network(1).hosts[0].node
+    interpreter.snapshot_written(node, snapshot(5), True, 0)
+    interpreter.snapshot_written(node, snapshot(7), False, 0)
     assert interpreter.file_of(snapshot(5)) is None
     assert interpreter.file_of(snapshot(7)) == b"7"
-    interpreter.snapshot_stored(snapshot(7))
+    interpreter.snapshot_written(node, snapshot(7), True, 0)
     assert interpreter.file_of(snapshot(7)) is None
 
 
@@ -96,3 +99,6 @@ def test_a_leaders_snapshot_replaces_the_own_one() -> None:
         interpreter.carry_out(NodeEffects(save))
     interpreter.carry_out(NodeEffects(save, install=b"installed"))
     assert interpreter.file_of(snapshot(5)) is None
+    assert interpreter.file_of(snapshot(9)) == b"installed"
+    interpreter.synced(1)
+    assert interpreter.file_of(snapshot(9)) is None

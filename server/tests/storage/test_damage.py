@@ -77,7 +77,7 @@ def test_flip_below_the_last_header_is_refused_wherever_it_is(seed: int) -> None
                 continue
             places = {header.offset, header.begin - 1, header.begin, header.end - 1}
             places |= {random.randrange(header.offset, header.end) for _ in range(6)}
-            for offset in places:
+            for offset in places - {header.end}:  # An empty group ends where its records begin.
                 directory = whole.copy()
                 directory.flip(segment_name(segment), offset, random.randrange(8))
                 names = directory.list()

@@ -132,7 +132,7 @@ def test_own_snapshot_is_marked_and_the_log_dropped() -> None:
             pass
         snapshot = Snapshot(55, 1, 550, CLUSTER)
         before = store.wal_bytes
-        writer.put_snapshot(snapshot, b"file", 50, lambda kept: loop.told.put(("kept", kept)))
+        writer.put_snapshot(snapshot, b"file", 50, lambda error: loop.told.put(("kept", not error)))
         assert loop.next() == ("kept", True)
         assert store.read_snapshot(55) == b"file"
         assert store.wal_bytes < before
@@ -221,7 +221,7 @@ def test_own_snapshot_without_room_is_given_up() -> None:
         assert loop.next() == ("synced", 1)
         directory.room = directory.used + 1000
         snapshot = Snapshot(1, 1, 10, CLUSTER)
-        writer.put_snapshot(snapshot, bytes(2000), 0, lambda kept: loop.told.put(("kept", kept)))
+        writer.put_snapshot(snapshot, bytes(2000), 0, lambda no: loop.told.put(("kept", not no)))
         assert loop.next() == ("kept", False)
         assert store.snapshot is None
         assert not [name for name in directory.list() if name.startswith("snapshot")]

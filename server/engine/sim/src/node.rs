@@ -227,10 +227,10 @@ impl PyNode {
 
     fn snapshot_made(&self, index: u64, checksum: &Object, file: &[u8], _now_ns: u64) -> PyResult<()> {
         let checksum = checksum.extract()?;
-        self.run(|node| node.snapshot_made(index, Some((file.into(), checksum))))
+        self.run(|node| _ = node.snapshot_made(index, Some((file.into(), checksum))))
     }
 
-    fn snapshot_failed(&self, index: u64, _now_ns: u64) -> PyResult<()> {
+    fn snapshot_failed(&self, index: u64, _now_ns: u64) -> PyResult<bool> {
         self.run(|node| node.snapshot_made(index, None))
     }
 
@@ -238,8 +238,8 @@ impl PyNode {
         self.run(|node| node.snapshot_damaged(index, problem))
     }
 
-    fn snapshot_stored(&mut self, snapshot: As<Snapshot>) {
-        self.interpreter.snapshot_stored(&snapshot.0);
+    fn snapshot_stored(&mut self, snapshot: As<Snapshot>, now_ns: u64) {
+        self.interpreter.snapshot_written(&mut self.node.borrow_mut(), &snapshot.0, true, now_ns);
     }
 
     fn file_of(&self, snapshot: As<Snapshot>) -> Option<Vec<u8>> {

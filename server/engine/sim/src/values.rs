@@ -3,7 +3,7 @@
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use pyo3::{intern, IntoPyObjectExt};
+use pyo3::IntoPyObjectExt;
 use ticketing_node::cluster::values::SnapshotPolicy;
 use ticketing_node::dispatcher::{Limits, Secret};
 use ticketing_node::formats_gen::CLUSTER_ID_BYTES;
@@ -219,14 +219,14 @@ impl FromPython for Payload {
     }
 }
 
-// Python has no `cached_bytes`. It says "never" with a negative `copy_cost` and an infinite `bytes_max`.
+// Python has no `cached_bytes`, and says "never" with a negative `copy_cost`. Its `bytes_max` limits the memory of
+// payloads, which the Rust node evicts.
 
 impl ToPython for SnapshotPolicy {
     fn to_python<'py>(&self, py: Python<'py>) -> PyResult<Object<'py>> {
-        let SnapshotPolicy { entries, bytes, files, copy_cost, trailing, trailing_bytes, bytes_max, .. } = *self;
+        let SnapshotPolicy { entries, bytes, files, copy_cost, trailing, trailing_bytes, log_bytes, .. } = *self;
         let copy_cost = copy_cost.map_or(-1, |cost| cost as i64);
-        let bytes_max = if bytes_max == usize::MAX { f64::INFINITY } else { bytes_max as f64 };
-        let fields = (entries, bytes, files, copy_cost, trailing, trailing_bytes, bytes_max);
+        let fields = (entries, bytes, files, copy_cost, trailing, trailing_bytes, log_bytes);
         class!(py, "cluster.values", SnapshotPolicy).call1(fields)
     }
 }
@@ -241,7 +241,7 @@ impl FromPython for SnapshotPolicy {
             copy_cost: copy_cost.try_into().ok(),
             trailing: field!(object, trailing),
             trailing_bytes: field!(object, trailing_bytes),
-            bytes_max: object.getattr(intern!(object.py(), "bytes_max"))?.extract::<f64>()? as usize,
+            log_bytes: field!(object, log_bytes),
             ..SnapshotPolicy::default()
         })
     }

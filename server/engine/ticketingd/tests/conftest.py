@@ -17,6 +17,7 @@ sys.path += [str(ENGINE.parent / "tests"), str(ENGINE.parent / "tests" / "releas
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--turns", type=int, help="how often test_taking_turns.py kills a server")
+    parser.addoption("--flood-seconds", type=int, help="how long test_one_core.py floods a server")
 
 
 @pytest.fixture(scope="session")

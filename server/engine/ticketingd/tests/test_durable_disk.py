@@ -8,13 +8,13 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 
 import pytest
 from durable import FILLER, LARGE_TABLE_SETS, answer, durable, gauge, make_table_large
 from flood import HOUR_MS, Flooder, acquire, release
-from patience import WAIT_S, eventually, readiness, wait_until_ready
+from patience import WAIT_S, eventually, wait_until_ready
 from plain_client import PlainClient
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerProcess
@@ -23,18 +23,20 @@ pytestmark = pytest.mark.slow
 
 
 @contextmanager
-def syncs(server: ServerProcess, fault: str) -> Iterator[None]:
-    """Inject a fault, in the words of strace, into each sync of a running server."""
+def injected(
+    server: ServerProcess, calls: str, fault: str, thread: int = 0, path: Path | None = None
+) -> Iterator[None]:
+    """Inject a fault, in the words of strace, into a running server, or one thread or file."""
     if shutil.which("strace") is None:
         pytest.skip("no strace in PATH")
-    calls = "fsync,fdatasync"
-    words = ["-fqq", "-o/dev/null", f"--trace={calls}", f"--inject={calls}:{fault}"]
-    with subprocess.Popen(["strace", *words, f"-p{server.pid}"]) as tracer:
+    words = ["-qq", "-o/dev/null", f"--trace={calls}", f"--inject={calls}:{fault}"]
+    words += [f"-p{thread}"] if thread else ["-f", f"-p{server.pid}"]
+    with subprocess.Popen(["strace", *words, *([f"-P{path}"] if path else [])]) as tracer:
 
         def is_attached() -> bool:
             if tracer.poll() is not None:
                 pytest.skip("strace may not attach to a process")
-            threads = Path(f"/proc/{server.pid}/task").glob("*/status")
+            threads = Path(f"/proc/{server.pid}/task").glob(f"{thread or '*'}/status")
             return all(f"TracerPid:\t{tracer.pid}\n" in status.read_text() for status in threads)
 
         try:
@@ -42,6 +44,10 @@ def syncs(server: ServerProcess, fault: str) -> Iterator[None]:
             yield
         finally:
             tracer.kill()
+
+
+def syncs(server: ServerProcess, fault: str) -> AbstractContextManager[None]:
+    return injected(server, "fsync,fdatasync", fault)
 
 
 def test_nothing_is_answered_before_it_is_on_disk(command: list[str], tmp_path: Path) -> None:
@@ -94,37 +100,6 @@ def test_a_failed_sync_is_never_tried_again(
         assert f"{tmp_path} can't be written: {text}" in server.log
         server.start()
         assert answer(server, b"key") == c.REPLY_TIMED_OUT
-
-
-def test_a_full_disk_refuses_requests_until_there_is_space(
-    command: list[str], tmp_path: Path
-) -> None:
-    disk = tmp_path / "disk"
-    disk.mkdir()
-    mount = 'mount -t tmpfs -o size=24m none "$0" && exec "$@"'
-    on_small_disk = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, str(disk)]
-    if shutil.which("unshare") is None or subprocess.run([*on_small_disk, "true"]).returncode:
-        pytest.skip("this user can't mount a tmpfs in a namespace")
-    with durable([*on_small_disk, *command], disk / "data") as server:
-        inside = Path(f"/proc/{server.pid}/root{disk}")
-        assert answer(server, b"before") == c.REPLY_GRANTED
-        (inside / "ballast").write_bytes(bytes(shutil.disk_usage(inside).free))
-        with closing(Flooder(server)) as client:
-            eventually(lambda: c.REPLY_ERROR in dict(client.ask(FILLER)), "requests are refused")
-            ((op, body),) = client.ask([acquire(200, b"refused")])
-        assert (op, body[8]) == (c.REPLY_ERROR, c.ERROR_NOT_SERVING)
-        assert body[9:] == b"the disk is full; nothing was done"
-        assert readiness(server) == "the disk is full"
-        eventually(lambda: "there is no disk space left for the log" in server.log, "it is logged")
-        (inside / "ballast").unlink()
-        wait_until_ready(server)
-        eventually(lambda: "there is disk space for the log again" in server.log, "it is logged")
-        assert answer(server, b"refused") == c.REPLY_GRANTED
-        server.send_signal(signal.SIGSTOP)
-        shutil.copytree(inside / "data", tmp_path / "copy")
-        server.kill()
-    with durable(command, tmp_path / "copy") as server:
-        assert answer(server, b"before") == answer(server, b"refused") == c.REPLY_TIMED_OUT
 
 
 def grow_until_snapshot(server: ServerProcess, path: Path) -> Path:

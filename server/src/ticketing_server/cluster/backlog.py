@@ -41,11 +41,11 @@ class Backlog:
             self._bytes -= entry.size
         return entry
 
-    def sendable(self, messages: list[Message]) -> list[Message]:
-        """Return the messages, less the acknowledgements if the backlog is too large.
+    def sendable(self, messages: list[Message], *, is_paused: bool = False) -> list[Message]:
+        """Return the messages, less the acknowledgements if paused or the backlog is too large.
 
         The leader asks again after each heartbeat.
         """
-        if self._bytes <= BYTES_MAX:
+        if self._bytes <= BYTES_MAX and not is_paused:
             return messages
         return [it for it in messages if not (isinstance(it, AppendReply) and it.accepted)]

@@ -46,7 +46,7 @@ class Machine(Protocol):
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """Write a locally created snapshot, then delete the log up to `base_index`.
 
-        `Interpreter.snapshot_stored` must be called once the file is on disk.
+        `Interpreter.snapshot_written` must be called with the result.
         """
 
     def make_snapshot(self, index: int) -> None:
@@ -91,7 +91,9 @@ class Interpreter:
         They are queued in the same order as the writes.
         """
         self._unstored: Compacted | None = None
-        """The snapshot that this node has created but not yet written to disk, if any."""
+        """The snapshot that this node has created or received, until it is on disk."""
+        self._installed_by: int | None = None
+        """The number of the save that writes `_unstored`, if it was received."""
 
     def run_turn(self, node: ClusterNode, now_ns: int) -> tuple[list[Output], int | None]:
         """End a node's turn and perform its I/O. Return the clients' output and the deadline."""
@@ -128,12 +130,13 @@ class Interpreter:
             if save.snapshot is not None:
                 if effects.install is None:
                     raise AssertionError(f"no file for the snapshot of entry {save.snapshot.index}")
-                self._unstored = None
+                self._unstored = Compacted(save.snapshot, effects.install)
+                self._installed_by = save.number
             machine.save(save, effects.install)
         if effects.after_sync:
             self._waiting.append(_Waiting(effects.after, effects.after_sync))
         if effects.compacted is not None:
-            self._unstored = effects.compacted
+            self._unstored, self._installed_by = effects.compacted, None
             machine.store_snapshot(*effects.compacted, effects.base_index)
         if effects.make_snapshot is not None:
             machine.make_snapshot(effects.make_snapshot)
@@ -147,14 +150,22 @@ class Interpreter:
 
         Send the messages that were waiting for those writes.
         """
+        if self._installed_by is not None and self._installed_by <= number:
+            self._unstored = self._installed_by = None
         waiting = self._waiting
         while waiting and waiting[0].after <= number:
             for message in waiting.popleft().messages:
                 self._machine.send(message)
 
-    def snapshot_stored(self, snapshot: Snapshot) -> None:
-        """Free the in-memory copy of a snapshot file now that it is on disk."""
-        if self._unstored is not None and self._unstored.snapshot == snapshot:
+    def snapshot_written(
+        self, node: ClusterNode, snapshot: Snapshot, is_stored: bool, now_ns: int
+    ) -> None:
+        """Handle the result of `Machine.store_snapshot`. A turn must follow.
+
+        Until the file is on disk, peers and backups get the copy in memory.
+        """
+        node.snapshot_written(snapshot, is_stored, now_ns)
+        if is_stored and self._unstored is not None and self._unstored.snapshot == snapshot:
             self._unstored = None
 
     def file_of(self, snapshot: Snapshot) -> bytes | None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from ticketing_server.cluster import entries, snapshot_file, status
+from ticketing_server.cluster import entries, log_room, snapshot_file, status
 from ticketing_server.cluster.backlog import Backlog
 from ticketing_server.cluster.callers import Callers
 from ticketing_server.cluster.leadership import Leadership
@@ -61,6 +61,8 @@ _TWO = (
 )
 _SNAPSHOT_REJECTED = "the snapshot from this peer was rejected"
 _TOO_OLD = "the table version has risen, and this peer doesn't support it"
+_LOG_FULL = "the log has reached its limit, because no snapshot has been stored"
+_LOG_NEARLY_FULL = "the log is near its limit, so it grows slowly until a snapshot is stored"
 APPLIED_WORK_MAX = WORK_MAX
 """The work budget for applying log entries in one event loop iteration.
 
@@ -117,6 +119,11 @@ class ClusterNode:
             self.raft, self.replica, policy or SnapshotPolicy(), len(snapshot or b""),
             (settings.slot, settings.slots),
         )  # fmt: skip
+        self.log_room = self._snapshots.room
+        self._eighths = 0
+        """How much of the log's limit was used at the last look."""
+        self._shortage = ""
+        """Why the driver can't let the log grow, if it can't."""
         self._file_to_install: bytes | None = None
         """The latest snapshot file from the leader, held until it is handed to the driver."""
         self._refused_while_full: set[int] = set()
@@ -217,9 +224,13 @@ class ClusterNode:
         """
         self._snapshots.made(index, checksum, file)
 
-    def snapshot_failed(self, index: int, now_ns: int) -> None:
-        """Record that the snapshot subprocess failed. The node will retry later."""
-        self._snapshots.failed(index)
+    def snapshot_failed(self, index: int, now_ns: int) -> bool:
+        """Record that the snapshot subprocess failed, and return whether its result was wanted."""
+        return self._snapshots.failed(index)
+
+    def snapshot_written(self, snapshot: Snapshot, is_stored: bool, now_ns: int) -> None:
+        """Handle the result of `Machine.store_snapshot`. After a failure, the node tries again."""
+        self._snapshots.written(snapshot, is_stored, now_ns)
 
     def snapshot_damaged(self, index: int, problem: str) -> None:
         """Record that a stored snapshot is unusable. The node makes a new one from memory."""
@@ -233,6 +244,9 @@ class ClusterNode:
 
     def disk_full(self, is_full: bool, now_ns: int, cause: str = DISK_FULL) -> None:
         """Record whether the log has no room for more entries, and the cause."""
+        self._shortage = cause if is_full else ""
+        if not is_full and self._eighths >= log_room.FULL:
+            is_full, cause = True, _LOG_FULL
         self.raft.disk_full(is_full=is_full, now_ns=now_ns)
         self._snapshots.disk_full(is_full)
         if not is_full:
@@ -242,6 +256,8 @@ class ClusterNode:
 
     def log_gone(self, now_ns: int) -> None:
         """Refuse all requests of a single server, including those that will never be synced."""
+        self._shortage = LOG_GONE
+        self._snapshots.log_is_bad()
         self.raft.disk_full(is_full=True, now_ns=now_ns)
         self.serving.set_full(True, LOG_GONE, self._proposals.take_unsynced())
 
@@ -282,6 +298,11 @@ class ClusterNode:
     def is_making_snapshot(self) -> bool:
         """Whether a snapshot has been started, and is not finished yet."""
         return self._snapshots.is_under_way
+
+    @property
+    def reserved_bytes(self) -> int | None:
+        """The disk space that the next snapshot may need, or None if it would free nothing."""
+        return self._snapshots.reserved_bytes
 
     @property
     def cluster_id(self) -> bytes:
@@ -325,6 +346,7 @@ class ClusterNode:
         """
         raft, serving = self.raft, self.serving
         raft.is_leaving = serving.draining and not self.settings.is_durable_alone
+        self._see_room(now_ns)
         raft.tick(now_ns)
         serving.prepare_turn(now_ns)
         if (term := raft.term if raft.role == LEADER else 0) != self._leading_term:
@@ -340,11 +362,29 @@ class ClusterNode:
         backlog = self._backlog
         backlog.add(effects.committed)
         install, self._file_to_install = self._file_to_install, None
+        is_paused = self._is_paused()
+        if effects.save is not None and effects.save.entries:
+            self.log_room.saved(effects.save.entries, now_ns)
         return NodeEffects(
-            effects.save, (*founded, *backlog.sendable(effects.now)),
-            tuple(backlog.sendable(effects.after_sync)), effects.after, install,
-            disconnect=self._take_disconnects(), met_cluster=self.members.take_met_cluster(),
+            effects.save, (*founded, *backlog.sendable(effects.now, is_paused=is_paused)),
+            tuple(backlog.sendable(effects.after_sync, is_paused=is_paused)), effects.after,
+            install, disconnect=self._take_disconnects(),
+            met_cluster=self.members.take_met_cluster(),
         )  # fmt: skip
+
+    def _see_room(self, now_ns: int) -> None:
+        """Treat a log that has reached its limit like a full disk."""
+        before, self._eighths = self._eighths, self.log_room.eighths
+        if before < log_room.NEARLY_FULL <= self._eighths:
+            self.serving.add_event("log_limit", text=_LOG_NEARLY_FULL)
+        if (before >= log_room.FULL) != (self._eighths >= log_room.FULL) and not self._shortage:
+            if before < log_room.FULL:
+                self.serving.add_event("log_limit", text=_LOG_FULL)
+            self.disk_full(False, now_ns)
+
+    def _is_paused(self) -> bool:
+        """Return whether a leader proposes no requests, and a follower acknowledges nothing."""
+        return self.raft.now_ns < self.log_room.until_ns
 
     def _take_disconnects(self) -> tuple[tuple[int, str], ...]:
         # The table version changes only together with the term of the log's last entry.
@@ -363,14 +403,14 @@ class ClusterNode:
             self._apply_backlog()
         self.successor.update(self.replica)
         self.readiness.update(self.replica.index)
-        effects = self._effects_of_applying()
+        effects = self._effects_of_applying(now_ns)
         stamp = raft.cluster_time(now_ns) if raft.role == LEADER else self.replica.stamp
         outputs, timers_ns = self.serving.take_outputs(now_ns, stamp)
         return Applied(outputs, self._wake_at(now_ns, timers_ns), effects)
 
-    def _effects_of_applying(self) -> NodeEffects:
+    def _effects_of_applying(self, now_ns: int) -> NodeEffects:
         """Return any snapshot, log compaction or shutdown actions."""
-        make_snapshot = self._snapshots.advance()
+        make_snapshot = self._snapshots.advance(now_ns)
         compacted, stop = self._snapshots.take_compacted(), self._why_stop()
         succession = self.successor.take_changed()
         if make_snapshot is None and compacted is None and succession is None and stop is None:
@@ -391,6 +431,10 @@ class ClusterNode:
 
     def _wake_at(self, now_ns: int, timers_ns: int) -> int | None:
         wake_at = min(timers_ns, self._proposals.wake_ns(self.serving.queue))
+        if self._is_paused():
+            wake_at = min(wake_at, self.log_room.until_ns)
+        if not self._snapshots.is_under_way:
+            wake_at = min(wake_at, self._snapshots.retry_ns)
         self._tick_waits = False
         tick_at = self._tick_at(now_ns) if self._leading_term else NEVER
         self._no_tick_before_ns = 0 if tick_at == NEVER else tick_at
@@ -422,7 +466,7 @@ class ClusterNode:
 
     def _propose(self, now_ns: int) -> None:
         """Propose the queued requests, and a TICK entry if one is due."""
-        if self.serving.queue.size:
+        if self.serving.queue.size and not self._is_paused():
             self._proposals.propose(self.serving.queue, self.table, now_ns)
         if now_ns < self._no_tick_before_ns:
             return
@@ -430,7 +474,8 @@ class ClusterNode:
             self._proposals.tick(now_ns)
 
     def _has_to_propose(self) -> bool:
-        return self.serving.queue.size > 0 and self._proposals.is_due(self.serving.queue)
+        queue = self.serving.queue
+        return queue.size > 0 and not self._is_paused() and self._proposals.is_due(queue)
 
     def _tick_at(self, now_ns: int) -> int:
         # Every entry advances the lock table's clock, so queued requests make a TICK unnecessary.

@@ -132,13 +132,23 @@ class Serving(BaseDispatcher):
 
         `unsynced` has the requests that were proposed, but will never reach the disk.
         """
+        refused_all = self._refuses_all
         self._is_disk_full, self.full_cause = is_full, cause
-        if is_full and self._is_alone:
+        if refused_all and not is_full:
+            for connection in self.connections.values():
+                link = connection.link
+                if link is not None and connection.is_established and not connection.serves:
+                    self._serve(connection, link)
+        elif self._refuses_all:
             runs = [*unsynced]
             self.queue.applied(runs)
             runs += self.queue
             self.queue.clear()
             self._refuse_runs(runs)
+
+    @property
+    def _refuses_all(self) -> bool:
+        return self._is_disk_full and self._is_alone
 
     def prepare_turn(self, now_ns: int) -> None:
         """Handle the connections' timers, and any change of leader."""
@@ -198,7 +208,7 @@ class Serving(BaseDispatcher):
             taken = self._refuse_new_keys(fed, link, taken)
         commands = taken.commands
         if commands:
-            if not fed.serves or (self._is_disk_full and self._is_alone):
+            if not fed.serves or self._refuses_all:
                 self._refuse_requests(fed, commands)
             elif fed.peer.protocol == _VERSION_3:
                 self.queue.add(batches.commands_of_version_3(link, commands))
@@ -276,7 +286,7 @@ class Serving(BaseDispatcher):
         This method ignores the work budget, because `TurnQueue` enforces it.
         """
         asking = self.connections.get(connection)
-        if asking is None or asking.link is None:
+        if asking is None or asking.link is None or self._refuses_all:
             return PART_BYTES
         under_way = self.queue.under_way(asking.link)
         if self.queue.is_half_full:
@@ -312,15 +322,20 @@ class Serving(BaseDispatcher):
     def _connected(self, connection: Connection, link: Link) -> None:
         connection.reported_leader = self.leader_info.slot
         if connection.peer.protocol == _VERSION_3 and not self._is_alone:
-            connection.serves = bool(self.leading_term)
+            serves = bool(self.leading_term)
         else:
-            connection.serves = self.leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
-        if connection.serves:
-            self.queue.add(batches.connect(link, self.term_version))
-            if connection.peer.protocol != _VERSION_3:
-                self._direct[link.number] = connection
+            serves = self.leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
+        # While nothing can be logged, clients that come and go would pile up in the queue.
+        if serves and not self._refuses_all:
+            self._serve(connection, link)
         if connection.peer.protocol != _VERSION_3:
             self._count_welcome(connection, link)
+
+    def _serve(self, connection: Connection, link: Link) -> None:
+        connection.serves = True
+        self.queue.add(batches.connect(link, self.term_version))
+        if connection.peer.protocol != _VERSION_3:
+            self._direct[link.number] = connection
 
     def _count_welcome(self, connection: Connection, link: Link) -> None:
         role, _, leader = self.leader_info
@@ -449,7 +464,9 @@ class Serving(BaseDispatcher):
     @property
     def reads_clients(self) -> bool:
         """Whether the driver may read from clients. If false, all client input is paused."""
-        return not self._leadership.is_handing_over and not self.queue.is_full
+        return not self._leadership.is_handing_over and (
+            self._refuses_all or not self.queue.is_full
+        )
 
     def _check_silence(self, connection: Connection, now_ns: int) -> None:
         if self._is_unread(connection):
@@ -491,4 +508,4 @@ class Serving(BaseDispatcher):
     def _is_owed_replies(self, connection: Connection) -> bool:
         if not connection.serves or connection.detached or connection.close_reason == "slow_reader":
             return False
-        return connection.link is not None and not (self._is_disk_full and self._is_alone)
+        return connection.link is not None and not self._refuses_all

@@ -2,19 +2,35 @@
 
 If the lock table is small, the node copies it in-process, one chunk per event loop iteration.
 Otherwise, a separate process builds the snapshot by replaying the log on top of the previous
-snapshot.
+snapshot. If that process fails, or is late and a copy is still quick, the node copies the table
+after all.
 """
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from ticketing_server.cluster import snapshot_file
+from ticketing_server.cluster.log_room import DUE, LATE, LogRoom
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.values import Compacted, SnapshotPolicy
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import Entry, Snapshot
+from ticketing_server.table.deadlines import NEVER
 
-_SECTOR = 4096
-"""The minimum disk space used by a log entry that isn't written as part of a batch."""
+_QUICK_COSTS = 5
+"""A copy of up to this many times `SnapshotPolicy.copy_cost` is too short to cause an election."""
+_BYTES_PER_COST = 1_000
+"""The most that a unit of `Table.copy_cost` adds to a snapshot, apart from waiting sets."""
+_RETRY_NS = 10**9
+
+
+class _Mark(NamedTuple):
+    """The state at which a snapshot was begun."""
+
+    entry: int
+    checksum: bytes
+    position: int
 
 
 class Snapshots:
@@ -36,23 +52,30 @@ class Snapshots:
 
         If it is not empty, the process must exit.
         """
+        self.room = LogRoom(policy, file_bytes, raft.log.last_index)
+        self.retry_ns = NEVER
+        """When to store the latest snapshot again, if storing it has failed."""
         self._raft = raft
         self._replica = replica
         self._policy = policy
         self._turn = turn
         self._entries = 0
         self._bytes = 0
-        self._log_bytes = 0
-        """An estimate of the disk space used by the log entries since the last snapshot."""
+        self._counted_from = 0
+        """The log's position when the last snapshot was begun."""
         self._file_bytes = file_bytes
-        self._mark: tuple[int, bytes] | None = None
-        """The last log index and replica checksum for the snapshot in progress, if any."""
+        self._mark: _Mark | None = None
+        """The snapshot in progress, if any."""
         self._copy: _Copy | None = None
         """The in-process copy of the lock table for the current snapshot, if any."""
         self._is_making = False
         """Whether the snapshot subprocess is running."""
         self._compacted: Compacted | None = None
+        self._unstored: tuple[Compacted, int] | None = None
+        """The latest snapshot and its position in the log, until it is on disk."""
         self._is_short_of_room = False
+        self._is_log_bad = False
+        """Whether the stored log may be unreadable, so that no snapshot can build on it."""
         self._is_file_bad = False
         """Whether the latest snapshot's file is unusable, and nothing has replaced it yet."""
         if raft.snapshot is None:
@@ -67,12 +90,22 @@ class Snapshots:
         slot, slots = self._turn
         self._entries = self._policy.entries * slot // slots
         self._bytes = self._policy.bytes * slot // slots
-        self._log_bytes = 0
+        self._counted_from = self.room.position
 
     def disk_full(self, is_full: bool) -> None:
-        """Record whether the disk is full. If it is, request a snapshot to free some space."""
+        """Record whether the disk is full. If it is, a snapshot frees some space."""
         self._is_short_of_room = is_full
-        self.is_requested |= is_full
+
+    def log_is_bad(self) -> None:
+        """Make the next snapshot from memory, and keep no entries behind it."""
+        self._is_log_bad = True
+
+    @property
+    def reserved_bytes(self) -> int | None:
+        """The disk space that the next snapshot may need, or None if it would free nothing."""
+        if self._unstored is None and self._replica.index <= self._raft.log.base_index:
+            return None
+        return max(self._file_bytes, _BYTES_PER_COST * self._replica.table.copy_cost())
 
     def file_is_bad(self, index: int) -> bool:
         """Replace the file of the snapshot at `index` from memory. Return False if that is done or
@@ -81,15 +114,14 @@ class Snapshots:
         if self._is_file_bad or snapshot is None or snapshot.index != index:
             return False
         self._is_file_bad = True
-        self._begin_copy()
+        self._begin(is_copied=True)
         return True
 
     def count(self, entry: Entry) -> None:
         """Count an applied entry towards the snapshot threshold."""
         self._entries += 1
-        size = entry.size
-        self._bytes += size
-        self._log_bytes += max(size, _SECTOR)
+        self._bytes += entry.size
+        self.room.count(entry)
 
     def installed(self, replica: Replica, file_bytes: int) -> None:
         """Record that a snapshot from the leader has replaced the lock table.
@@ -98,8 +130,10 @@ class Snapshots:
         """
         self._replica = replica
         self._file_bytes = file_bytes
-        self._mark = self._copy = None
-        self._is_file_bad = False
+        self._mark = self._copy = self._unstored = None
+        self._is_file_bad = self._is_log_bad = False
+        self.retry_ns = NEVER
+        self.room.cover(self.room.position, file_bytes)
         self._begin_count()
 
     @property
@@ -112,84 +146,109 @@ class Snapshots:
         """Whether an incremental copy of the lock table is still in progress."""
         return self._copy is not None and not self._copy.file
 
-    def advance(self) -> int | None:
+    def advance(self, now_ns: int) -> int | None:
         """Start a snapshot if one is due, or continue the one in progress.
 
         If the snapshot subprocess needs to be started, return the last log index it should include.
         Otherwise, return None.
         """
-        if self._is_making and self._copy is None and self._bytes >= self._policy.bytes_max:
-            # The subprocess can't keep up with the log. Its result will be discarded.
-            self._begin_copy()
-        if self._mark is None and not self._begin():
+        if self._copy is None:
+            self._begin_if_due()
+        mark, copy = self._mark, self._copy
+        if mark is None:
+            if now_ns >= self.retry_ns and self._unstored is not None:
+                self._compacted, self.retry_ns = self._unstored[0], NEVER
             return None
-        assert self._mark is not None
-        index = self._mark[0]
-        copy = self._copy
         if copy is not None and not copy.file:
             copy.copy_piece()
-        if (self._is_making and copy is None) or self._raft.stable_index < index:
+        if (self._is_making and copy is None) or self._raft.stable_index < mark.entry:
             return None
         if copy is None:
             self._is_making = True
-            return index
+            return mark.entry
         if copy.file:
-            self._mark = self._copy = None
-            self._compact(index, copy.file)
+            self._compact(mark, copy.file)
         return None
 
-    def _begin(self) -> bool:
-        """Start a snapshot if one is due, and return whether one was started."""
+    def _begin_if_due(self) -> None:
+        policy, raft, replica, eighths = self._policy, self._raft, self._replica, self.room.eighths
+        is_replaying = self._is_making or self._mark is not None
+        is_unstored = self._unstored is not None
+        if self._bytes >= policy.bytes_max and (is_replaying or is_unstored):
+            self._begin(is_copied=True)
+        elif self._is_short_of_room and not is_unstored and replica.index > raft.log.base_index:
+            # The node serves nobody, so a long copy does no harm.
+            self._begin(is_copied=True)
+        elif is_replaying:
+            # The subprocess can't keep up with the log. Its result will be discarded.
+            if eighths >= LATE and not is_unstored and self._can_copy(_QUICK_COSTS):
+                self._begin(is_copied=True)
+        elif self.is_requested or (not is_unstored and (eighths >= DUE or self._has_grown())):
+            if replica.index <= (raft.snapshot.index if raft.snapshot is not None else 0):
+                return
+            is_copied = self._is_log_bad or self._can_copy(_QUICK_COSTS if eighths >= LATE else 1)
+            # Storing a snapshot deletes the log that a replay would read.
+            if is_copied or not is_unstored or self.retry_ns != NEVER:
+                self._begin(is_copied=is_copied)
+
+    def _has_grown(self) -> bool:
         policy = self._policy
         is_due = self._entries >= policy.entries or self._bytes >= policy.bytes
-        is_worth_it = is_due and self._log_bytes >= policy.files * self._file_bytes
-        if not (is_worth_it or self.is_requested or self._bytes >= policy.bytes_max):
-            return False
-        replica, raft = self._replica, self._raft
-        newest = raft.snapshot.index if raft.snapshot is not None else 0
-        if replica.index <= newest or self._is_making:
-            return False
-        self._set_mark()
-        if replica.table.copy_cost() <= policy.copy_cost:
-            self._copy = _Copy(raft, replica)
-        return True
+        is_worth_it = self.room.position - self._counted_from >= policy.files * self._file_bytes
+        return (is_due and is_worth_it) or self._bytes >= policy.bytes_max
 
-    def _begin_copy(self) -> None:
-        """Start a snapshot from memory, however large the table is, in place of any other."""
-        self._set_mark()
-        self._copy = _Copy(self._raft, self._replica)
+    def _can_copy(self, costs: int) -> bool:
+        return self._replica.table.copy_cost() <= costs * self._policy.copy_cost
 
-    def _set_mark(self) -> None:
-        self._mark = (self._replica.index, self._replica.checksum)
-        self._entries = self._bytes = self._log_bytes = 0
+    def _begin(self, *, is_copied: bool) -> None:
+        """Start a snapshot in place of any other."""
+        self._mark = _Mark(self._replica.index, self._replica.checksum, self.room.position)
+        self._copy = _Copy(self._raft, self._replica) if is_copied else None
+        self._entries, self._bytes, self._counted_from = 0, 0, self.room.position
         self.is_requested = False
+
+    def _take_replayed(self, index: int) -> _Mark | None:
+        """Return the subprocess's mark, unless a newer snapshot was installed or begun."""
+        mark, self._is_making = self._mark, False
+        if mark is None or mark.entry != index or self._copy is not None:
+            return None
+        self._mark = None
+        return mark
 
     def made(self, index: int, checksum: bytes, file: bytes) -> None:
         """Handle the snapshot subprocess's result, compacting the log if the checksum matches."""
-        mark = self._mark
-        self._is_making = False
-        if mark is None or mark[0] != index or self._copy is not None:
-            # A newer snapshot was installed or begun in the meantime.
+        if (mark := self._take_replayed(index)) is None:
             return
-        self._mark = None
-        if mark[1] != checksum:
+        if mark.checksum != checksum:
             self.diverged = (
                 f"replaying the log to entry {index} gave {checksum.hex()}, but this node has"
-                f" {mark[1].hex()}"
+                f" {mark.checksum.hex()}"
             )
             return
-        self._compact(index, file)
+        self._compact(mark, file)
 
-    def _compact(self, index: int, file: bytes) -> None:
-        self._file_bytes, self._is_file_bad = len(file), False
-        self._compacted = Compacted(self._raft.compact(index, self._trailing(index)), file)
+    def _compact(self, mark: _Mark, file: bytes) -> None:
+        snapshot = self._raft.compact(mark.entry, self._trailing(mark.entry))
+        self._compacted = Compacted(snapshot, file)
+        self._unstored, self.retry_ns = (self._compacted, mark.position), NEVER
+        self._mark = self._copy = None
+        self._file_bytes, self._is_file_bad, self._is_log_bad = len(file), False, False
+
+    def written(self, snapshot: Snapshot, is_stored: bool, now_ns: int) -> None:
+        """Record that a snapshot is on disk, or that there was no room for it."""
+        if self._unstored is None or self._unstored[0].snapshot != snapshot:
+            return
+        if is_stored:
+            self.room.cover(self._unstored[1], self._file_bytes)
+            self._unstored = None
+        self.retry_ns = NEVER if is_stored else now_ns + _RETRY_NS
 
     def _trailing(self, index: int) -> int:
         """Return the number of entries to keep when the log is compacted up to `index`.
 
         These entries let slightly lagging followers catch up without a snapshot.
         """
-        if self._is_short_of_room:
+        if self._is_short_of_room or self._is_log_bad:
             return 0
         log, policy = self._raft.log, self._policy
         first = max(log.base_index, index - policy.trailing) + 1
@@ -201,14 +260,14 @@ class Snapshots:
             kept += 1
         return kept
 
-    def failed(self, index: int) -> None:
-        """Record that the snapshot subprocess failed.
+    def failed(self, index: int) -> bool:
+        """Record that the snapshot subprocess failed, and return whether its result was wanted.
 
-        The node retries when the next snapshot is due.
+        The next snapshot that is due is then made from memory.
         """
-        self._is_making = False
-        if self._mark is not None and self._mark[0] == index and self._copy is None:
-            self._mark = None
+        was_wanted = self._take_replayed(index) is not None
+        self._is_log_bad |= was_wanted
+        return was_wanted
 
     def take_compacted(self) -> Compacted | None:
         """Return the snapshot completed since the last call, if any."""

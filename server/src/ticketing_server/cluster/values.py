@@ -63,10 +63,12 @@ class SnapshotPolicy:
     """How many log entries to keep after compaction, so that followers can catch up."""
     trailing_bytes: int = 16 * 1024 * 1024
     """The maximum total size of the log entries retained for lagging followers."""
+    log_bytes: int = 256 * 1024 * 1024
+    """The limit of the log on disk, or twice `files` snapshots if that is more. See `log_room`."""
     bytes_max: float = math.inf
     """The growth of the log after which a snapshot is due, however large the last one was.
 
-    If the log grows by as much again before the subprocess has finished, the node copies the lock
+    If the log grows by as much again before that snapshot is stored, the node copies the lock
     table itself. That delays clients, but the log could otherwise outgrow the memory.
     """
 
@@ -79,7 +81,7 @@ class SnapshotPolicy:
 
 
 class Compacted(NamedTuple):
-    """A locally created snapshot and its file contents."""
+    """A snapshot and its file contents."""
 
     snapshot: Snapshot
     file: bytes

@@ -24,6 +24,7 @@ from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_snapshot
+from ticketing_server.driver.disk.space import Space
 from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.driver.disk.writer import Events, LogGone, Writer
 from ticketing_server.driver.network_watch import Log
@@ -121,6 +122,9 @@ class ClusterDriver:
         self._has_ended = threading.Event()
         self.wal_bytes = self._store.wal_bytes
         """The size of the log on disk. It is updated every few seconds."""
+        self._space = Space(self._directory.free_bytes)
+        self._store.room = self._space.for_segment
+        self._disk_room_bytes = self._space.left()
 
     # Starting and stopping
 
@@ -276,16 +280,22 @@ class ClusterDriver:
         """Return the number of seconds until this node can grant tickets again."""
         return self.watch.grants_held_s()
 
+    @property
+    def wal_room_bytes(self) -> int:
+        """How much more the log may grow, by its limit and by the disk."""
+        return min(self.node.log_room.left, self._disk_room_bytes)
+
     def _on_synced(self, number: int, took_s: float) -> None:
         self.fsyncs.add(int(took_s * 1e9))
         self.watch.synced(took_s)
         self._interpreter.synced(number)
         self.node.synced(number, clock_ns())
+        self._space.reserved_bytes = self.node.reserved_bytes
         if self.node.needs_turn:
             self._begin_turn()
 
     def _on_full(self, is_full: bool) -> None:
-        cause = self.watch.full(is_full, self._store.shortage)
+        cause = self.watch.full(is_full, self._writer.shortage if self._writer else None)
         self._begin_turn()
         self.node.disk_full(is_full, clock_ns(), cause)
 
@@ -401,12 +411,13 @@ class ClusterDriver:
             # it knows that this one has failed.
             is_expected = isinstance(error, (SnapshotFailed, OSError))
             reason = str(error) if is_expected else repr(error)
-            self._log("warning", "snapshot_failed", {"index": index}, reason)
             if (previous := self.node.raft.snapshot) is not None:
                 # The subprocess builds on this file. If it is bad, the node replaces it.
                 await self._file_of(previous)
             self._begin_turn()
-            self.node.snapshot_failed(index, clock_ns())
+            if not self.node.snapshot_failed(index, clock_ns()):
+                return
+            self._log("warning", "snapshot_failed", {"index": index}, reason)
             if not self.node.is_making_snapshot:
                 self._snapshot_waiters.settle(RuntimeError(f"no snapshot was made: {reason}"))
             return
@@ -416,11 +427,9 @@ class ClusterDriver:
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.Machine`."""
         begun_s, self._making_since_s = self._making_since_s or time.monotonic(), None
-        self._log("info", "snapshot", {"index": snapshot.index, "bytes": len(file)}, "")
         if self._writer is not None:
-            self._writer.put_snapshot(
-                snapshot, file, base_index, partial(self._on_snapshot_stored, snapshot, begun_s)
-            )
+            done = partial(self._on_snapshot_written, snapshot, len(file), begun_s)
+            self._writer.put_snapshot(snapshot, file, base_index, done)
         self._snapshot_waiters.settle(file, snapshot.index)
         if self._snapshot_waiters:
             # The remaining callers asked for a snapshot after this one was started, so they need a
@@ -428,14 +437,17 @@ class ClusterDriver:
             self._begin_turn()
             self.node.request_snapshot()
 
-    def _on_snapshot_stored(self, snapshot: Snapshot, begun_s: float, is_stored: bool) -> None:
-        """Free the in-memory copy of a snapshot once the snapshot is on disk.
-
-        If the disk is full, keep the copy so that it can still be sent to peers.
-        """
-        self.snapshots.add(int((time.monotonic() - begun_s) * 1e9))
-        if is_stored:
-            self._interpreter.snapshot_stored(snapshot)
+    def _on_snapshot_written(
+        self, snapshot: Snapshot, size: int, begun_s: float, error: OSError | None
+    ) -> None:
+        if error is None:
+            self.snapshots.add(int((time.monotonic() - begun_s) * 1e9))
+            self._log("info", "snapshot", {"index": snapshot.index, "bytes": size}, "")
+        else:
+            text = f"the snapshot can't be stored in {self._path}: {explain(error)}"
+            self._log("error", "snapshot_failed", {"index": snapshot.index}, text)
+        self._interpreter.snapshot_written(self.node, snapshot, error is None, self._begin_turn())
+        self._space.reserved_bytes = self.node.reserved_bytes
 
     def send_snapshot(self, message: InstallSnapshot) -> None:
         """See `effects.Machine`."""
@@ -479,10 +491,11 @@ class ClusterDriver:
             self._snapshot_waiters.settle(RuntimeError(f"no snapshot was made: {error!r}"))
 
     def _measure(self) -> None:
-        """Periodically update `wal_bytes`.
+        """Periodically update `wal_bytes`, and the room on the disk.
 
         This runs on a separate thread, because disk access may hang.
         """
         while not self._has_ended.wait(MEASURE_S):
+            self._disk_room_bytes = self._space.left()
             with suppress(OSError):
                 self.wal_bytes = self._store.wal_bytes

@@ -9,9 +9,12 @@ restarts.
 from __future__ import annotations
 
 import errno
+import os
+import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from functools import partial
+from typing import NamedTuple, TypeVar
 from zlib import crc32
 
 from ticketing_server.protocol import formats_gen as formats
@@ -56,6 +59,7 @@ files.
 """
 
 MIB = 1024 * 1024
+_T = TypeVar("_T")
 
 
 class Sizes(NamedTuple):
@@ -103,6 +107,13 @@ class Store:
         """A hook that runs the task of creating a log segment, possibly on another thread.
 
         The hook returns a function that waits for the task to finish.
+        """
+        self.room: Callable[[], int] = lambda: sys.maxsize
+        """A hook that returns the size of the largest segment that may be prepared."""
+        self.outwait: Callable[[OSError], bool] = lambda _: False
+        """A hook for errors with a file that nothing refers to yet, but that a write needs.
+
+        If the hook returns true, the file is made anew.
         """
         self._sizes = sizes
         self._hard_state = HardState()
@@ -172,7 +183,7 @@ class Store:
             snapshot = saves[0].snapshot
             if snapshot is None:
                 raise ValueError("a snapshot file must come with the save that installs it")
-            mark = self.stage_snapshot(snapshot, install)
+            mark = self.patiently(partial(self.stage_snapshot, snapshot, install))
         if any(save.snapshot is not None for save in saves[mark is not None :]):
             raise ValueError("a save with a snapshot must begin a group and include its file")
         need = sum(ENTRY_OVERHEAD + len(entry.payload) for s in saves for entry in s.entries)
@@ -261,6 +272,15 @@ class Store:
         This prevents the node from ever bootstrapping a new cluster.
         """
         self._identify(self.identity._replace(cluster_id=cluster_id))
+
+    def patiently(self, make_file: Callable[[], _T]) -> _T:
+        """Make a file that nothing refers to yet, as often as `outwait` allows."""
+        while True:
+            try:
+                return make_file()
+            except OSError as error:
+                if not self.outwait(error):
+                    raise
 
     def prepare(self) -> None:
         """Create the next segment once the current one is half full.
@@ -400,7 +420,8 @@ class Store:
     def _next_segment(self, need: int) -> None:
         self._wait()
         if self._spare_bytes < need:
-            self._make_spare(max(need, self._next_bytes()))
+            # The log waits for this file, which may also use the space that `room` keeps free.
+            self.patiently(partial(self._make_spare, max(need, self._sizes.first)))
         self._segment += 1
         self.directory.rename(SPARE, segment_name(self._segment))
         self.directory.sync_directory()
@@ -411,21 +432,27 @@ class Store:
         return min(max(self._sizes.first, 2 * (self._capacity + SECTOR)), self._sizes.largest)
 
     def _make_spare(self, size: int) -> None:
-        self.directory.create(SPARE, size)
-        self.directory.sync(SPARE)
+        self._spare_bytes = 0
+        try:
+            self.directory.create(SPARE, size)
+            self.directory.sync(SPARE)
+        except OSError:
+            self._discard(SPARE)
+            raise
         self._spare_bytes = size
         self.shortage = None
 
     def _prepare(self) -> None:
         """Create the next segment, falling back to the minimum size if disk space is short."""
         try:
+            shortage, room = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)), self.room()
             for size in sorted({self._next_bytes(), self._sizes.first}, reverse=True):
                 try:
-                    self._make_spare(size)
-                    break
+                    if size <= room:
+                        self._make_spare(size)
+                        break
                 except OSError as error:
                     shortage = error.with_traceback(None)
-                    self._discard(SPARE)
             else:
                 self.shortage = shortage
         finally:
@@ -448,7 +475,7 @@ class Store:
 
     def _identify(self, identity: Identity) -> None:
         if identity != self.identity:
-            write_identity(self.directory, identity)
+            self.patiently(partial(write_identity, self.directory, identity))
             self.identity = identity
 
 

@@ -59,4 +59,5 @@ LEADER_WELCOMES_TOTAL: Final = Definition("ticketing_leader_welcomes_total", "co
 RETURNING_CLIENTS: Final = Definition("ticketing_returning_clients", "gauge", (), "Clients that have kept coming back to this follower for 10 s instead of staying with the leader; at most 1024.")
 WAL_FSYNC_DURATION_SECONDS: Final = Definition("ticketing_wal_fsync_duration_seconds", "histogram", (), "Time taken to write and sync a batch of log entries.")
 WAL_BYTES: Final = Definition("ticketing_wal_bytes", "gauge", (), "Size of the log segments on disk.")
+WAL_ROOM_BYTES: Final = Definition("ticketing_wal_room_bytes", "gauge", (), "How much more the log may grow before it reaches its limit, or the disk is too full.")
 SNAPSHOT_DURATION_SECONDS: Final = Definition("ticketing_snapshot_duration_seconds", "histogram", (), "Time taken to create a snapshot.")

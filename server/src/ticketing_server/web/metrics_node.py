@@ -26,6 +26,7 @@ def node_families(driver: ClusterDriver) -> Iterator[Metric]:
     yield family(m.RETURNING_CLIENTS, redirects.returning(driver.node.raft.now_ns))
     yield family(m.WAL_FSYNC_DURATION_SECONDS, driver.fsyncs)
     yield family(m.WAL_BYTES, driver.wal_bytes)
+    yield family(m.WAL_ROOM_BYTES, driver.wal_room_bytes)
     yield family(m.SNAPSHOT_DURATION_SECONDS, driver.snapshots)
 
 

@@ -79,9 +79,9 @@ impl Backlog {
         }
     }
 
-    /// Return the messages, less the acknowledgements if the backlog is too large.
-    pub fn sendable(&self, mut messages: Vec<Message>) -> Vec<Message> {
-        if self.bytes > BYTES_MAX {
+    /// Return the messages, less the acknowledgements if paused or the backlog is too large.
+    pub fn sendable(&self, mut messages: Vec<Message>, is_paused: bool) -> Vec<Message> {
+        if is_paused || self.bytes > BYTES_MAX {
             messages.retain(|message| !matches!(message.body, Body::AppendReply(AppendReply { accepted: true, .. })));
         }
         messages

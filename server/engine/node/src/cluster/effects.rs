@@ -19,7 +19,7 @@ pub trait Machine {
     fn flush(&mut self) {}
     /// Write `save` and sync it, after all earlier ones. `install` is the file of its snapshot.
     fn save(&mut self, save: Save, install: Option<File>);
-    /// Write a snapshot, delete the log up to its base, and then call `Interpreter::snapshot_stored`.
+    /// Write a snapshot, delete the log up to its base, and then call `Interpreter::snapshot_written`.
     fn store_snapshot(&mut self, compacted: Compacted);
     /// Start `snapshot_file::make`, for `ClusterNode::snapshot_made`. The entry is already on disk.
     fn make_snapshot(&mut self, index: u64);
@@ -42,8 +42,10 @@ pub trait Machine {
 pub struct Interpreter {
     /// The messages that wait for a save, with its number, in the order of the saves.
     waiting: VecDeque<(u64, Vec<Message>)>,
-    /// The snapshot that this node has made but not yet written.
-    unstored: Option<Compacted>,
+    /// The snapshot that this node has made or received, until it is on disk.
+    unstored: Option<(Snapshot, File)>,
+    /// The number of the save that writes `unstored`, if it was received.
+    installed_by: Option<u64>,
 }
 
 impl Interpreter {
@@ -72,8 +74,8 @@ impl Interpreter {
         machine.flush();
         if let Some(save) = effects.save {
             if let Some(snapshot) = &save.snapshot {
-                assert!(effects.install.is_some(), "no file for the snapshot of entry {}", snapshot.index);
-                self.unstored = None;
+                let file = effects.install.clone().expect("the file of the save's snapshot");
+                (self.unstored, self.installed_by) = (Some((snapshot.clone(), file)), Some(save.number));
             }
             machine.save(save, effects.install);
         }
@@ -81,7 +83,8 @@ impl Interpreter {
             self.waiting.push_back((effects.after, effects.after_sync));
         }
         if let Some(compacted) = effects.compacted {
-            machine.store_snapshot(self.unstored.insert(compacted).clone());
+            (self.unstored, self.installed_by) = (Some((compacted.snapshot.clone(), compacted.file.clone())), None);
+            machine.store_snapshot(compacted);
         }
         if let Some(index) = effects.make_snapshot {
             machine.make_snapshot(index);
@@ -99,18 +102,23 @@ impl Interpreter {
 
     /// Send the messages that were waiting for the saves up to `number`.
     pub fn synced(&mut self, number: u64, machine: &mut impl Machine) {
+        if self.installed_by.take_if(|by| *by <= number).is_some() {
+            self.unstored = None;
+        }
         let count = self.waiting.iter().take_while(|(after, _)| *after <= number).count();
         self.waiting.drain(..count).flat_map(|(_, messages)| messages).for_each(|it| machine.send(Outgoing::Raft(it)));
         machine.flush();
     }
 
-    /// Free the copy of a snapshot file, now that it is on disk.
-    pub fn snapshot_stored(&mut self, snapshot: &Snapshot) {
-        self.unstored.take_if(|unstored| unstored.snapshot == *snapshot);
+    /// Handle the result of `Machine::store_snapshot`. A turn must follow. Until the file is on disk, peers and
+    /// backups get the copy in memory.
+    pub fn snapshot_written<S>(&mut self, node: &mut ClusterNode<S>, snapshot: &Snapshot, is_stored: bool, now: u64) {
+        node.snapshot_written(snapshot, is_stored, now);
+        self.unstored.take_if(|(unstored, _)| is_stored && unstored == snapshot);
     }
 
     /// Return a snapshot's file if it is still in memory.
     pub fn file_of(&self, snapshot: &Snapshot) -> Option<File> {
-        self.unstored.as_ref().filter(|unstored| unstored.snapshot == *snapshot).map(|it| it.file.clone())
+        self.unstored.as_ref().filter(|(unstored, _)| unstored == snapshot).map(|(_, file)| file.clone())
     }
 }

@@ -9,6 +9,7 @@ pub mod effects;
 pub mod entries;
 pub mod founding;
 mod leadership;
+pub mod log_room;
 pub mod membership;
 pub mod no_leader;
 pub mod node;

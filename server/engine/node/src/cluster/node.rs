@@ -4,6 +4,8 @@
 //! `effects::Interpreter::run_turn`. The Raft core manages the log, `replica` applies it to the lock table,
 //! and `serving` handles clients.
 
+mod disk;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
@@ -16,8 +18,8 @@ use super::leadership::Leadership;
 use super::membership::{cluster_id, Founded, Membership};
 use super::proposals::{widened, Proposals};
 use super::readiness::Readiness;
-use super::replica::{Checksum, Replica};
-use super::serving::{Serving, LOG_GONE};
+use super::replica::Replica;
+use super::serving::Serving;
 use super::snapshot_file;
 use super::snapshots::Snapshots;
 use super::successor::{must_stop, Successor};
@@ -73,6 +75,10 @@ pub struct ClusterNode<S> {
     proposals: Proposals,
     backlog: Backlog,
     snapshots: Snapshots,
+    /// How much of the log's limit was used at the last look.
+    eighths: u64,
+    /// Whether the driver can't let the log grow.
+    has_shortage: bool,
     wall_ms: Box<dyn Fn() -> u64>,
     /// The term in which this node led at the end of the last turn, or 0.
     leading_term: u64,
@@ -113,11 +119,13 @@ impl<S> ClusterNode<S> {
             callers: Callers::default(),
             proposals: Proposals::default(),
             backlog: Backlog::new(raft.log.last_index()),
-            snapshots: Snapshots::new(&settings, snapshot.map_or(0, <[u8]>::len)),
+            snapshots: Snapshots::new(&settings, snapshot.map_or(0, <[u8]>::len), raft.log.last_index()),
             serving: Dispatcher::of_node(&settings, replica, limits, secrets, log),
             settings,
             raft,
             wall_ms,
+            eighths: 0,
+            has_shortage: false,
             leading_term: 0,
             file_to_install: None,
             refused_while_full: BTreeSet::new(),
@@ -227,54 +235,6 @@ impl<S> ClusterNode<S> {
         self.members.down(&mut self.raft, node_id);
     }
 
-    /// Record that all saves up to `number` are on disk.
-    pub fn synced(&mut self, number: u64, now: u64) {
-        self.raft.synced(number, now as i64);
-    }
-
-    /// Handle the result of `Machine::read_entries`.
-    pub fn entries_read(&mut self, first: u64, result: Result<Vec<Entry>, String>) {
-        match result {
-            _ if !self.backlog.awaits(first) => {}
-            Ok(entries) => self.backlog.fill(entries),
-            Err(problem) => self.stop = Some(format!("the log can't be read: {problem}. {}", rejoin()).into()),
-        }
-    }
-
-    /// Handle the result of `Machine::make_snapshot`, which is None if it has failed.
-    pub fn snapshot_made(&mut self, index: u64, result: Option<(Vec<u8>, Checksum)>) {
-        self.snapshots.made(&mut self.raft, index, result);
-    }
-
-    /// Record that a stored snapshot is unusable. The node makes a new one from memory.
-    pub fn snapshot_damaged(&mut self, index: u64, problem: &str) {
-        if self.snapshots.file_is_bad(&self.raft, &self.serving.mode.replica, index) {
-            let text = format!("{problem}, so a new snapshot is made from memory; check the disk");
-            self.event(Level::Error, "snapshot_damaged", &text, vec![("index", Value::plain(index))]);
-        }
-    }
-
-    /// Schedule a snapshot, even if little has changed since the last one.
-    pub fn request_snapshot(&mut self) {
-        self.snapshots.is_requested = true;
-    }
-
-    /// Record whether the log has no room for more entries, and the cause.
-    pub fn disk_full(&mut self, is_full: bool, cause: &str, now: u64) {
-        self.raft.disk_full(is_full, now as i64);
-        self.snapshots.disk_full(is_full);
-        if !is_full {
-            self.disconnect.extend(take(&mut self.refused_while_full).into_iter().map(|it| (it, SNAPSHOT_REJECTED)));
-        }
-        self.serving.set_full(is_full, cause, Vec::new());
-    }
-
-    /// Refuse all requests of a single server, including those that will never be synced.
-    pub fn log_gone(&mut self, now: u64) {
-        self.raft.disk_full(true, now as i64);
-        self.serving.set_full(true, LOG_GONE, self.proposals.take_unsynced(&self.raft));
-    }
-
     /// Start transferring leadership, by default to the most up-to-date voter. Return whether it started.
     pub fn transfer(&mut self, slot: Option<u8>, now: u64) -> bool {
         let target = slot.map(|slot| self.raft.configuration().holder(slot));
@@ -345,6 +305,7 @@ impl<S> ClusterNode<S> {
         // This waits for the next turn, so that whoever follows the log can still read what was applied.
         self.raft.evict(self.replica().index, self.settings.policy.cached_bytes);
         self.raft.set_leaving(self.serving.is_draining && !self.settings.is_durable_alone);
+        self.see_room(now);
         self.raft.tick(now as i64);
         self.serving.run_timers(now);
         self.update_leader(now);
@@ -366,12 +327,16 @@ impl<S> ClusterNode<S> {
         self.serving.mode.is_handing_over = self.raft.transfer_target().is_some();
         let effects = self.raft.take(now as i64);
         self.backlog.add(effects.committed);
-        outgoing.extend(self.backlog.sendable(effects.now).into_iter().map(Outgoing::Raft));
+        let is_paused = self.is_paused();
+        if let Some(save) = effects.save.as_ref().filter(|save| !save.entries.is_empty()) {
+            self.snapshots.room.saved(&save.entries, now);
+        }
+        outgoing.extend(self.backlog.sendable(effects.now, is_paused).into_iter().map(Outgoing::Raft));
         NodeEffects {
             save: effects.save,
             install: self.file_to_install.take(),
             now: outgoing,
-            after_sync: self.backlog.sendable(effects.after_sync),
+            after_sync: self.backlog.sendable(effects.after_sync, is_paused),
             after: effects.after,
             disconnect: self.take_disconnects(),
             met_cluster: self.members.id_to_store.take(),
@@ -402,7 +367,7 @@ impl<S> ClusterNode<S> {
         self.successor.update(&self.raft, replica);
         self.readiness.update(&self.raft, replica.index);
         let effects = NodeEffects {
-            make_snapshot: self.snapshots.advance(&mut self.raft, replica),
+            make_snapshot: self.snapshots.advance(&mut self.raft, replica, now),
             compacted: self.snapshots.compacted.take(),
             read_entries: self.backlog.take_unread(),
             stop: self.why_stop(),
@@ -427,13 +392,16 @@ impl<S> ClusterNode<S> {
 
     fn wake_at(&self, now: u64) -> u64 {
         let (raft, queue) = (&self.raft, &self.serving.mode.queue);
-        if self.proposals.is_due(raft, &self.callers, queue) || (self.backlog.is_ready() && self.may_apply()) {
+        let has_to_propose = !self.is_paused() && self.proposals.is_due(raft, &self.callers, queue);
+        if has_to_propose || (self.backlog.is_ready() && self.may_apply()) {
             return now;
         }
         // If Raft accepts no entry now, a sync or a message will change that, and cause a turn.
         let tick_ns = if raft.may_propose() { self.tick_at(now) } else { NEVER };
         let raft_ns = raft.wake_ns().map_or(NEVER, |wake_ns| wake_ns as u64);
-        self.proposals.wake_ns(raft, &self.callers, queue).min(tick_ns).min(raft_ns)
+        let pause_ns = if self.is_paused() { self.snapshots.room.until_ns } else { NEVER };
+        let retry_ns = if self.snapshots.is_under_way() { NEVER } else { self.snapshots.retry_ns };
+        self.proposals.wake_ns(raft, &self.callers, queue).min(tick_ns).min(raft_ns).min(pause_ns).min(retry_ns)
     }
 
     // The log
@@ -458,8 +426,10 @@ impl<S> ClusterNode<S> {
 
     /// Propose the queued requests, and an empty entry if one is due.
     fn propose(&mut self, now: u64) {
-        let Serving { queue, replica, .. } = &mut self.serving.mode;
-        self.proposals.propose(&mut self.raft, &self.callers, queue, &replica.table, now);
+        if !self.is_paused() {
+            let Serving { queue, replica, .. } = &mut self.serving.mode;
+            self.proposals.propose(&mut self.raft, &self.callers, queue, &replica.table, now);
+        }
         if self.tick_at(now) <= now && self.raft.may_propose() {
             self.proposals.tick(&mut self.raft, now);
         }

@@ -72,7 +72,7 @@ pub struct Serving {
 impl Serving {
     /// Whether the driver may read from clients.
     pub fn reads_clients(&self) -> bool {
-        !self.is_handing_over && !self.queue.is_full()
+        !self.is_handing_over && (self.refuses_all() || !self.queue.is_full())
     }
 
     /// Refuse sets with new keys for as long as too many keys are held. The table grants a waiting set even
@@ -85,6 +85,17 @@ impl Serving {
 
     fn refuses_all(&self) -> bool {
         self.is_disk_full && self.is_alone
+    }
+
+    fn serve<S>(&mut self, connection: &mut Connection<S>) {
+        connection.served.serves = true;
+        let identity = connection.identity.as_ref().expect("a welcomed client");
+        let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
+        let mut body = [&identity.client.to_be_bytes()[..], &[0]].concat();
+        if self.term_version >= SHARING_VERSION && !(label.is_empty() && prefix.is_empty()) {
+            body.extend([&[label.len() as u8], label, &[prefix.len() as u8], prefix].concat());
+        }
+        self.queue_command(connection, batch::CONNECT, body);
     }
 
     fn queue_command<S>(&mut self, connection: &Connection<S>, kind: u8, body: Vec<u8>) {
@@ -107,7 +118,7 @@ impl Mode for Serving {
 
     fn part_bytes<S>(&self, connection: &Connection<S>) -> usize {
         match connection.identity.as_ref().map(|identity| self.queue.under_way(identity.client)) {
-            _ if connection.is_closing() => PART_BYTES,
+            _ if connection.is_closing() || self.refuses_all() => PART_BYTES,
             _ if !self.reads_clients() => 0,
             None => PART_BYTES,
             Some(0) if self.queue.is_half_full() => QUIET_PART_BYTES,
@@ -120,16 +131,11 @@ impl Mode for Serving {
         let Dispatcher { mode: serving, authority, log, .. } = dispatcher;
         let connection = &mut dispatcher.connections[slot];
         connection.served.reported_leader = serving.leader_slot;
-        connection.served.serves = matches!(authority.role, ROLE_STANDALONE | ROLE_LEADER);
-        let identity = connection.identity.as_ref().expect("a welcomed client");
-        if connection.served.serves {
-            let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
-            let mut body = [&identity.client.to_be_bytes()[..], &[0]].concat();
-            if serving.term_version >= SHARING_VERSION && !(label.is_empty() && prefix.is_empty()) {
-                body.extend([&[label.len() as u8], label, &[prefix.len() as u8], prefix].concat());
-            }
-            serving.queue_command(connection, batch::CONNECT, body);
+        // While nothing can be logged, clients that come and go would pile up in the queue.
+        if matches!(authority.role, ROLE_STANDALONE | ROLE_LEADER) && !serving.refuses_all() {
+            serving.serve(connection);
         }
+        let identity = connection.identity.as_ref().expect("a welcomed client");
         serving.redirects.leader_welcomes += u64::from(authority.role == ROLE_LEADER);
         if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now) {
             let text = format!(
@@ -283,7 +289,16 @@ impl<S> Dispatcher<S, Serving> {
     /// Record whether the log has no room, and why. If so, a single server refuses requests, including
     /// those in `unsynced`, which were proposed but will never reach the disk.
     pub(super) fn set_full(&mut self, is_full: bool, cause: &str, unsynced: Vec<TurnRun>) {
+        let refused_all = self.mode.refuses_all();
         (self.mode.is_disk_full, self.mode.full_cause) = (is_full, cause.into());
+        if refused_all && !is_full {
+            for slot in self.client_slots() {
+                let connection = &mut self.connections[slot];
+                if !connection.served.serves && !connection.is_closing() {
+                    self.mode.serve(connection);
+                }
+            }
+        }
         if !self.mode.refuses_all() {
             return;
         }

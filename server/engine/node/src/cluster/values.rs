@@ -50,7 +50,8 @@ pub struct SnapshotPolicy {
     pub copy_cost: Option<usize>,
     pub trailing: u64,
     pub trailing_bytes: usize,
-    pub bytes_max: usize,
+    /// The limit of the log on disk, or twice `files` snapshots if that is more. See `log_room`.
+    pub log_bytes: usize,
     /// How much of the applied entries' payloads stays in memory, for followers that lag a little.
     pub cached_bytes: usize,
 }
@@ -64,7 +65,7 @@ impl Default for SnapshotPolicy {
             copy_cost: Some(10_000),
             trailing: 5_000,
             trailing_bytes: 16 << 20,
-            bytes_max: usize::MAX,
+            log_bytes: 256 << 20,
             cached_bytes: 1 << 20,
         }
     }

@@ -62,6 +62,11 @@ pub struct Store {
     pub notes: Vec<String>,
     /// Runs the task of creating a segment, possibly on another thread, and returns a task that waits for it.
     pub in_background: Box<dyn FnMut(Task) -> Task + Send>,
+    /// Returns the size of the largest segment that may be prepared.
+    pub room: Arc<dyn Fn() -> usize + Send + Sync>,
+    /// Gets the errors with a file that nothing refers to yet, but that a write needs. If it returns None, the
+    /// file is made anew.
+    pub outwait: Box<dyn Fn(io::Error) -> Option<io::Error> + Send>,
     reader: Reader,
     sizes: Sizes,
     hard_state: HardState,
@@ -99,6 +104,8 @@ impl Store {
                 task();
                 Box::new(|| ())
             }),
+            room: Arc::new(|| usize::MAX),
+            outwait: Box::new(Some),
             reader: Reader { directory, contents: Arc::new(Mutex::new(contents)) },
             sizes,
             hard_state: log.replay.hard_state,
@@ -141,8 +148,9 @@ impl Store {
             "a snapshot must begin a group, with its file"
         );
         let snapshot = saves.first().and_then(|save| save.snapshot.clone());
-        let mark = snapshot.zip(install).map(|(snapshot, file)| stage_snapshot(&**self.directory(), snapshot, file));
-        let mark = mark.transpose()?;
+        let stage =
+            |snapshot: Snapshot, file| self.patiently(|| stage_snapshot(&**self.directory(), snapshot.clone(), file));
+        let mark = snapshot.zip(install).map(|(snapshot, file)| stage(snapshot, file)).transpose()?;
         let entries = saves.iter().flat_map(|save| &save.entries);
         let entry_bytes: usize = entries.map(|entry| ENTRY_OVERHEAD + entry.payload.length()).sum();
         let need = entry_bytes + HARD_STATE_BYTES * saves.len() + MARK_BYTES * usize::from(mark.is_some());
@@ -201,6 +209,17 @@ impl Store {
         self.identify(Identity { cluster_id, ..self.identity })
     }
 
+    /// Make a file that nothing refers to yet, as often as `outwait` allows.
+    pub fn patiently<T>(&self, make_file: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match make_file().map_err(&self.outwait) {
+                Ok(made) => return Ok(made),
+                Err(Some(error)) => return Err(error),
+                Err(None) => {}
+            }
+        }
+    }
+
     /// Create the next segment once the current one is half full. This is safe to retry.
     pub fn prepare(&mut self) {
         if self.offset * 2 < self.capacity {
@@ -211,18 +230,17 @@ impl Store {
             return;
         }
         drop(spare);
-        let (directory, spare) = (self.directory().clone(), self.spare.clone());
+        let (directory, spare, room) = (self.directory().clone(), self.spare.clone(), self.room.clone());
         let mut sizes = vec![self.next_bytes().max(self.sizes.first), self.next_bytes().min(self.sizes.first)];
         sizes.dedup();
         self.wait = Some((self.in_background)(Box::new(move || {
             // If space is short, the smallest size may still fit.
-            let mut shortage = None;
-            for size in sizes {
+            let (mut shortage, room) = (Some(Arc::new(ErrorKind::StorageFull.into())), room());
+            for size in sizes.into_iter().filter(|&size| size <= room) {
                 shortage = make_spare(&*directory, &spare, size).err().map(Arc::new);
                 if shortage.is_none() {
                     break;
                 }
-                _ = directory.unlink(SPARE_FILE);
             }
             let mut spare = lock(&spare);
             (spare.shortage, spare.is_preparing) = (shortage, false);
@@ -374,7 +392,8 @@ impl Store {
             wait();
         }
         if lock(&self.spare).bytes < need {
-            make_spare(&**self.directory(), &self.spare, need.max(self.next_bytes()))?;
+            // The log waits for this file, which may also use the space that `room` keeps free.
+            self.patiently(|| make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first)))?;
         }
         self.segment = next_number(self.segment)?;
         self.directory().rename(SPARE_FILE, &segment_name(self.segment))?;
@@ -399,7 +418,7 @@ impl Store {
 
     fn identify(&mut self, identity: Identity) -> io::Result<()> {
         if identity != self.identity {
-            write_identity(&**self.directory(), &identity)?;
+            self.patiently(|| write_identity(&**self.directory(), &identity))?;
             self.identity = identity;
         }
         Ok(())
@@ -425,8 +444,9 @@ fn lock(spare: &Mutex<Spare>) -> MutexGuard<'_, Spare> {
 }
 
 fn make_spare(directory: &dyn Directory, spare: &Mutex<Spare>, size: usize) -> io::Result<()> {
-    directory.create(SPARE_FILE, size)?;
-    directory.sync(SPARE_FILE)?;
+    lock(spare).bytes = 0;
+    let made = directory.create(SPARE_FILE, size).and_then(|()| directory.sync(SPARE_FILE));
+    made.inspect_err(|_| _ = directory.unlink(SPARE_FILE))?;
     let mut spare = lock(spare);
     (spare.bytes, spare.shortage) = (size, None);
     Ok(())

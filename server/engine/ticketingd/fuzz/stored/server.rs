@@ -150,7 +150,9 @@ impl Server {
                 self.node.synced(number, self.now);
             }
             Job::StoreSnapshot(Compacted { snapshot, file, .. }) => {
-                self.store.mark_snapshot(stage_snapshot(&**self.store.directory(), snapshot, &file).ok()?).ok()?;
+                let mark = stage_snapshot(&**self.store.directory(), snapshot.clone(), &file).ok()?;
+                self.store.mark_snapshot(mark).ok()?;
+                self.node.snapshot_written(&snapshot, true, self.now);
             }
             Job::MakeSnapshot(index) => {
                 self.node.snapshot_made(index, snapshot_file::make(self.store.reader(), index).ok());

@@ -20,6 +20,7 @@ use ticketing_node::storage::directory::rejoin;
 use ticketing_node::storage::reader::SnapshotError;
 
 use super::core::Core;
+use super::disk::space::Space;
 use super::disk::writer::{self, Writer};
 use super::listener::Listener;
 use super::machine::{Event, Inbox, RealMachine};
@@ -50,6 +51,7 @@ pub struct NodeDriver {
     machine: RealMachine,
     events: Receiver<Event>,
     watch: NodeWatch,
+    space: Arc<Space>,
     snapshot_waiters: SnapshotWaiters,
     /// The last leader that this node has known of, and its term.
     last_leader: (u64, u64),
@@ -67,7 +69,8 @@ impl NodeDriver {
         // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
-        let disk::Locked { directory, is_gone } = disk::lock(path, false).map_err(|error| failure(path, error))?;
+        let disk::Locked { directory, is_gone, space } =
+            disk::lock(path, false).map_err(|error| failure(path, error))?;
         let watch = NodeWatch::new(directory.label().into());
         let OpenedNode { store, mut node, is_new } =
             open_node(settings, directory, log).map_err(|error| failure(path, error))?;
@@ -77,10 +80,10 @@ impl NodeDriver {
         if is_new {
             watch.log_new_directory(&mut node);
         }
-        let counts = NodeCounts::new(store.reader().wal_bytes()?);
+        let counts = NodeCounts::new(store.reader().wal_bytes()?, space.left());
         let (sender, events) = channel();
         let (reader, inbox) = (store.reader().clone(), Inbox(sender, waker));
-        let writer = Writer::start(store, is_gone, {
+        let writer = Writer::start(store, is_gone, space.clone(), {
             let inbox = inbox.clone();
             move |event| inbox.put(Event::Writer(event))
         })?;
@@ -92,6 +95,7 @@ impl NodeDriver {
             machine: RealMachine::new(writer, reader, inbox)?,
             events,
             watch,
+            space,
             snapshot_waiters: SnapshotWaiters::default(),
             last_leader: (0, 0),
             decoding: Vec::new(),
@@ -222,17 +226,13 @@ impl NodeDriver {
                 let cause = self.watch.full(&mut self.node, shortage.as_deref(), now);
                 self.node.disk_full(shortage.is_some(), &cause, now);
             }
-            writer::Event::SnapshotStored(snapshot, is_stored) => {
-                self.counts
-                    .snapshots
-                    .add(self.machine.snapshot_begun_ns.take().map_or(0, |begun_ns| now.saturating_sub(begun_ns)));
-                // On a full disk, the copy in memory is all there is for a backup.
-                if is_stored {
-                    self.interpreter.snapshot_stored(&snapshot);
-                }
-                memory::trim();
+            writer::Event::SnapshotWritten(snapshot, written) => {
+                self.interpreter.snapshot_written(&mut self.node, &snapshot, written.is_ok(), now);
+                self.on_snapshot_written(snapshot.index, written, now);
             }
-            writer::Event::WalBytes(bytes) => self.counts.wal_bytes = bytes,
+            writer::Event::Measured(bytes, room) => {
+                (self.counts.wal_bytes, self.counts.disk_room_bytes) = (bytes, room)
+            }
             writer::Event::LogGone if self.peers().is_some() => {
                 return Err(
                     self.fail(EXIT_DATA_DIR, &format!("{} was deleted or moved. {}", self.watch.path, rejoin()))
@@ -250,6 +250,22 @@ impl NodeDriver {
         Ok(())
     }
 
+    fn on_snapshot_written(&mut self, index: u64, written: io::Result<usize>, now: u64) {
+        let begun_ns = self.machine.snapshot_begun_ns.take().unwrap_or(now);
+        match written {
+            Ok(size) => {
+                self.counts.snapshots.add(now.saturating_sub(begun_ns));
+                let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(size))];
+                self.node.serving.log.limited(now, Level::Info, "snapshot", "", fields);
+                memory::trim();
+            }
+            Err(error) => {
+                let text = format!("the snapshot can't be stored in {}: {}", self.watch.path, explain(&error));
+                self.log_snapshot_failure(Level::Error, index, &text, now);
+            }
+        }
+    }
+
     fn log_snapshot_failure(&mut self, level: Level, index: u64, text: &str, now: u64) {
         self.node.serving.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
     }
@@ -258,11 +274,13 @@ impl NodeDriver {
         match event {
             Event::Writer(event) => return self.on_writer_event(event, now),
             Event::EntriesRead(first, result) => self.node.entries_read(first, result),
-            Event::SnapshotMade(index, made) => self.node.snapshot_made(index, Some(made)),
+            Event::SnapshotMade(index, made) => _ = self.node.snapshot_made(index, Some(made)),
             Event::SnapshotFailed(index, reason) => {
+                if !self.node.snapshot_made(index, None) {
+                    return Ok(());
+                }
                 self.log_snapshot_failure(Level::Warning, index, &reason, now);
                 self.machine.snapshot_begun_ns = None;
-                self.node.snapshot_made(index, None);
                 if !self.node.is_making_snapshot() {
                     self.snapshot_waiters.fail(&format!("no snapshot was made: {reason}"));
                 }
@@ -319,15 +337,19 @@ impl NodeDriver {
         }
         let Some(peers) = &mut self.machine.peers else { return Ok(u64::MAX) };
         let due_ns = peers.after_turn(&mut self.node, now);
-        match peers.unreadable.take() {
-            // No follower could ever get past this entry, and the node couldn't start from this log again.
-            Some(Unreadable(first, error))
-                if error.kind() == ErrorKind::InvalidData && first > self.node.raft().log.base_index() =>
-            {
-                Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())))
-            }
-            _ => Ok(due_ns),
+        // Entries before the base were deleted on purpose.
+        let is_needed = |unreadable: &Unreadable| unreadable.0 > self.node.raft().log.base_index();
+        let Some(Unreadable(first, error)) = peers.unreadable.take().filter(is_needed) else { return Ok(due_ns) };
+        let problem = format!("the log in {} can't be read: {}", self.watch.path, explain(&error));
+        if error.kind() == ErrorKind::InvalidData {
+            // The node couldn't start from this log again.
+            return Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())));
+        } else if writer::is_temporary(&error) {
+            self.node.serving.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
+        } else {
+            self.node.log_unreadable(first, &problem);
         }
+        Ok(now)
     }
 
     /// Count leader changes. Warn if this node is the new leader, but can't grant tickets yet.
@@ -346,6 +368,7 @@ impl NodeDriver {
     fn after_turn(&mut self, now: u64) -> bool {
         self.watch.check(&mut self.node, self.machine.peers.as_ref(), now);
         self.see_leader(now);
+        self.space.reserve(self.node.reserved_bytes());
         if !self.has_replayed && self.last_leader.1 > 0 && self.node.replica().term == self.last_leader.1 {
             self.has_replayed = true;
             memory::trim();
@@ -357,8 +380,6 @@ impl NodeDriver {
             self.snapshot_waiters.deliver(index, &file);
         }
         let Some(Compacted { snapshot, file, .. }) = self.machine.compacted.take() else { return false };
-        let fields = || vec![("index", Value::plain(snapshot.index)), ("bytes", Value::plain(file.len()))];
-        self.node.serving.log.limited(now, Level::Info, "snapshot", "", fields);
         self.snapshot_waiters.deliver(snapshot.index, &file);
         if !self.snapshot_waiters.is_empty() {
             // These callers asked after this snapshot was begun.

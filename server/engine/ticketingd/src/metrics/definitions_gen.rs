@@ -106,4 +106,6 @@ pub const WAL_FSYNC_DURATION_SECONDS: Definition = Definition { name: "ticketing
 #[rustfmt::skip]
 pub const WAL_BYTES: Definition = Definition { name: "ticketing_wal_bytes", kind: "gauge", about: "Size of the log segments on disk." };
 #[rustfmt::skip]
+pub const WAL_ROOM_BYTES: Definition = Definition { name: "ticketing_wal_room_bytes", kind: "gauge", about: "How much more the log may grow before it reaches its limit, or the disk is too full." };
+#[rustfmt::skip]
 pub const SNAPSHOT_DURATION_SECONDS: Definition = Definition { name: "ticketing_snapshot_duration_seconds", kind: "histogram", about: "Time taken to create a snapshot." };

@@ -38,12 +38,14 @@ pub struct NodeCounts {
     pub leader_changes: u64,
     /// The size of the log on disk, as of a few seconds ago.
     pub wal_bytes: u64,
+    /// The free disk space that no snapshot needs, as of the same time.
+    pub disk_room_bytes: usize,
 }
 
 impl NodeCounts {
-    pub fn new(wal_bytes: u64) -> Self {
+    pub fn new(wal_bytes: u64, disk_room_bytes: usize) -> Self {
         let (fsyncs, snapshots) = (Durations::new(&FSYNC_BOUNDS_US, US), Durations::new(&SNAPSHOT_BOUNDS_MS, MS));
-        NodeCounts { fsyncs, snapshots, leader_changes: 0, wal_bytes }
+        NodeCounts { fsyncs, snapshots, leader_changes: 0, wal_bytes, disk_room_bytes }
     }
 }
 
@@ -65,6 +67,7 @@ pub(super) fn write(page: &mut Page, driver: &NodeDriver, now: u64) {
     page.metric(m::LEADER_WELCOMES_TOTAL).is(redirects.leader_welcomes);
     page.metric(m::RETURNING_CLIENTS).is(redirects.returning(now));
     page.metric(m::WAL_BYTES).is(counts.wal_bytes);
+    page.metric(m::WAL_ROOM_BYTES).is(node.log_room().left().min(counts.disk_room_bytes as u64));
     for (metric, it) in
         [(m::WAL_FSYNC_DURATION_SECONDS, &counts.fsyncs), (m::SNAPSHOT_DURATION_SECONDS, &counts.snapshots)]
     {

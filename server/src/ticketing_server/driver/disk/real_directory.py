@@ -130,6 +130,16 @@ class RealDirectory:
             is_same = error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
         return not is_same
 
+    def free_bytes(self) -> int:
+        """Return the free space on the disk, including that of deleted files."""
+        if self._freeing is not None:
+            self._freeing.join()
+        with suppress(OSError):
+            found = os.fstatvfs(self._fd)
+            if found.f_blocks:  # Some file systems report no size.
+                return found.f_frsize * (found.f_bavail if os.geteuid() else found.f_bfree)
+        return sys.maxsize
+
     def list(self) -> builtins.list[str]:
         """Return the names of all files, except for the lock file."""
         # Ignore entries that aren't files, such as a `lost+found` directory.

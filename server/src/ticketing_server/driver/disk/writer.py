@@ -40,7 +40,7 @@ class Events(NamedTuple):
     long the write took, in seconds.
     """
     full: Callable[[bool], None]
-    """Called with True when the log can't grow (see `Store.shortage`), then with False."""
+    """Called with True when the log can't grow (see `Writer.shortage`), then with False."""
     failed: Callable[[Exception], None]
     """Called when a write fails. The writer then stops, and the process must exit."""
 
@@ -77,7 +77,8 @@ class Writer:
         self._store = store
         self._events = events
         self._jobs: SimpleQueue[_Job] = SimpleQueue()
-        self._was_full = False
+        self.shortage: OSError | None = None
+        """Why the log can't grow, as last reported to `Events.full`."""
         self._unwritten: Succession | None = None
         self._staging = Lock()
         """A lock that prevents two snapshots from being written at the same time.
@@ -87,7 +88,7 @@ class Writer:
         self._other_threads: list[Thread] = []
         """Other threads that write to the directory. Protected by `_other_threads_lock`."""
         self._other_threads_lock = Lock()
-        store.in_background = self._in_background
+        store.in_background, store.outwait = self._in_background, self._outwait
         self._thread = Thread(target=self._run, name="wal", daemon=True)
         self._thread.start()
 
@@ -97,13 +98,13 @@ class Writer:
 
     def put_snapshot(
         self, snapshot: Snapshot, file: bytes, drop_below: int,
-        done: Callable[[bool], None] | None = None,
+        done: Callable[[OSError | None], None] | None = None,
     ) -> None:  # fmt: skip
         """Store a locally created snapshot, and delete the log entries it supersedes.
 
         The file is written on another thread, so it doesn't block log writes. Only entries up to
-        `drop_below` are deleted. `done` is called with True once the snapshot is stored. If the
-        disk is full or no file can be opened, `done` is called with False, and no entries are
+        `drop_below` are deleted. `done` is called with None once the snapshot is stored. If the
+        disk is full or no file can be opened, `done` is called with the error, and no entries are
         deleted.
         """
 
@@ -116,10 +117,10 @@ class Writer:
                 if not (isinstance(error, OSError) and _is_temporary(error)):
                     self._fail(error)
                 elif done is not None:
-                    self._call_back(done, False)
+                    self._call_back(done, error)
                 return
             self._jobs.put(
-                _Call(lambda: self._mark(mark, drop_below), done and partial(done, True))
+                _Call(lambda: self._mark(mark, drop_below), done and partial(done, None))
             )
 
         self._start("snapshot", stage)
@@ -144,7 +145,8 @@ class Writer:
 
     def write_stop_file(self, name: str) -> None:
         """Mark the directory, so that the node can't start again."""
-        self._jobs.put(_Call(partial(write_stop_file, self._store.directory, name), None))
+        write = partial(write_stop_file, self._store.directory, name)
+        self._jobs.put(_Call(partial(self._store.patiently, write), None))
 
     def close(self) -> None:
         """Finish all queued writes, and stop all threads.
@@ -201,7 +203,7 @@ class Writer:
     def _next(self) -> _Job:
         """Wait for the next job, polling for free space while the disk is full."""
         while True:
-            self._report_full()
+            self._report_full(self._store.shortage)
             try:
                 return self._jobs.get(timeout=RETRY_FULL_S)
             except Empty:
@@ -237,15 +239,23 @@ class Writer:
             self._unwritten = None
 
     def _mark(self, mark: Mark, drop_below: int) -> None:
-        self._write_succession()
+        self._store.patiently(self._write_succession)
         self._store.mark_snapshot(mark)
         self._store.drop_below(drop_below)
 
-    def _report_full(self) -> None:
-        is_full = self._store.is_full
-        if is_full != self._was_full:
-            self._was_full = is_full
-            self._call_back(self._events.full, is_full)
+    def _report_full(self, shortage: OSError | None) -> None:
+        if (shortage is None) != (self.shortage is None):
+            self.shortage = shortage
+            self._call_back(self._events.full, shortage is not None)
+
+    def _outwait(self, error: OSError) -> bool:
+        """See `Store.outwait`."""
+        if not _is_temporary(error):
+            return False
+        self._report_full(error)
+        time.sleep(RETRY_FULL_S)
+        self._check_log()
+        return True
 
     def _in_background(self, task: Callable[[], None]) -> Callable[[], None]:
         """Create a log segment on another thread, so that zero-filling doesn't block writes."""

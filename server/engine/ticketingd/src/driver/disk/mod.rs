@@ -3,6 +3,7 @@
 pub mod nesting;
 #[cfg(unix)]
 mod real_directory;
+pub mod space;
 pub mod writer;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ pub struct Locked {
     /// Returns whether the directory's path no longer leads to the log that is being written. Writes to the
     /// open file would still succeed, but the next process wouldn't find them.
     pub is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
+    pub space: Arc<space::Space>,
 }
 
 #[cfg(unix)]

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{
-    flock, openat, renameat, statat, unlinkat, AtFlags, Dir, FileType, FlockOperation, Mode, OFlags, CWD,
+    flock, fstatvfs, openat, renameat, statat, unlinkat, AtFlags, Dir, FileType, FlockOperation, Mode, OFlags, CWD,
 };
 use rustix::io::Errno;
 use ticketing_node::explain;
@@ -17,6 +17,7 @@ use ticketing_node::formats_gen::SEGMENT_PREFIX;
 use ticketing_node::storage::directory::{Directory, OpenError};
 
 use super::nesting::refuse_if_nested;
+use super::space::Space;
 use super::Locked;
 use crate::driver::threads::Worker;
 
@@ -60,7 +61,9 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
         RealDirectory { label, path, folder, lock: None, files: Mutex::default(), freeing: Worker::start("free")? };
     directory.hold(only_check)?;
     let directory = Arc::new(directory);
-    Ok(Locked { directory: directory.clone(), is_gone: Arc::new(move || directory.is_gone()) })
+    let (measured, watched) = (directory.clone(), directory.clone());
+    let space = Arc::new(Space::new(move || measured.free_bytes()));
+    Ok(Locked { directory, is_gone: Arc::new(move || watched.is_gone()), space })
 }
 
 fn open_folder(path: &Path) -> io::Result<File> {
@@ -124,6 +127,15 @@ impl RealDirectory {
             Ok(found) => found != (written.dev(), written.ino()),
             Err(error) => matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NOTDIR | Errno::STALE)),
         }
+    }
+
+    /// Return the free space on the disk, including that of deleted files.
+    fn free_bytes(&self) -> usize {
+        self.freeing.wait();
+        // Some file systems report no size.
+        let Some(found) = fstatvfs(&self.folder).ok().filter(|found| found.f_blocks > 0) else { return usize::MAX };
+        let blocks = if rustix::process::geteuid().is_root() { found.f_bfree } else { found.f_bavail };
+        blocks.saturating_mul(found.f_frsize).try_into().unwrap_or(usize::MAX)
     }
 
     fn open(&self, name: &str, flags: OFlags) -> io::Result<File> {

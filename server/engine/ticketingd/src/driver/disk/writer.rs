@@ -1,6 +1,7 @@
 //! Writes to the log on a thread of its own. Saves that arrive during a sync share the next one.
 
 use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{channel, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use ticketing_node::storage::replaced::write_replaced;
 use ticketing_node::storage::stop_files::{write_stop_file, StopFile};
 use ticketing_node::storage::store::{is_full, stage_snapshot, Store};
 
+use super::space::Space;
 use crate::driver::threads::{self, Worker};
 
 /// A group takes no more saves once it has this size.
@@ -29,9 +31,10 @@ pub enum Event {
     Synced(u64, Duration),
     /// Why the log can't grow, or None if it can again.
     Full(Option<Arc<io::Error>>),
-    /// Whether a snapshot was stored. If the disk is full, it isn't, and no entries are deleted.
-    SnapshotStored(Snapshot, bool),
-    WalBytes(u64),
+    /// A snapshot, and the size of its file. After a shortage, it isn't stored and no entries are deleted.
+    SnapshotWritten(Snapshot, io::Result<usize>),
+    /// The size of the log, and `Space::left`.
+    Measured(u64, usize),
     /// The log was deleted or moved. Nothing more is written.
     LogGone,
     /// A write has failed, so the process must exit.
@@ -60,6 +63,7 @@ struct Shared {
     tell: Box<dyn Fn(Event) + Send + Sync>,
     /// Snapshots with the same index have the same file name, so only one is written at a time.
     staging: Mutex<()>,
+    was_full: AtomicBool,
 }
 
 impl Shared {
@@ -74,6 +78,22 @@ impl Shared {
         // While a directory is being deleted, any of its files may be the first to go missing.
         let is_gone = error.kind() == ErrorKind::NotFound || (self.is_gone)();
         (self.tell)(if is_gone { Event::LogGone } else { Event::Failed(error) });
+    }
+
+    fn tell_full(&self, shortage: Option<Arc<io::Error>>) {
+        if self.was_full.swap(shortage.is_some(), Relaxed) != shortage.is_some() {
+            (self.tell)(Event::Full(shortage));
+        }
+    }
+
+    /// See `Store::outwait`.
+    fn outwait(&self, error: io::Error) -> Option<io::Error> {
+        if !is_temporary(&error) {
+            return Some(error);
+        }
+        self.tell_full(Some(error.into()));
+        std::thread::sleep(RETRY_INTERVAL);
+        self.check_log().err()
     }
 
     fn while_staging<T>(&self, write: impl FnOnce() -> T) -> T {
@@ -94,6 +114,7 @@ impl Writer {
     pub fn start(
         mut store: Store,
         is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
+        space: Arc<Space>,
         tell: impl Fn(Event) + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let (jobs, queued) = channel();
@@ -102,7 +123,11 @@ impl Writer {
             is_gone,
             tell: Box::new(tell),
             staging: Mutex::default(),
+            was_full: false.into(),
         });
+        let (waiting, room) = (shared.clone(), space.clone());
+        store.outwait = Box::new(move |error| waiting.outwait(error));
+        store.room = Arc::new(move || room.for_segment());
         let (wake, segments, stager) = (jobs.clone(), Worker::start("segment")?, Worker::start("snapshot")?);
         store.in_background = Box::new(move |task| {
             let (wake, segments) = (wake.clone(), segments.clone());
@@ -112,8 +137,15 @@ impl Writer {
             });
             Box::new(move || segments.wait())
         });
-        let mut thread =
-            Thread { store, shared: shared.clone(), queued, was_full: false, unwritten: None, measured: None };
+        let mut thread = Thread {
+            store,
+            shared: shared.clone(),
+            queued,
+            space,
+            measurer: stager.clone(),
+            unwritten: None,
+            measured: None,
+        };
         threads::start("wal", move || thread.run().unwrap_or_else(|error| thread.shared.fail(error)))?;
         Ok(Writer { jobs, shared, stager })
     }
@@ -130,7 +162,7 @@ impl Writer {
             let stage = || stage_snapshot(&*shared.directory, snapshot.clone(), &file);
             match shared.check_log().and_then(|()| shared.while_staging(stage)) {
                 Ok(mark) => _ = jobs.send(Job::Mark(mark, base_index)),
-                Err(error) if is_temporary(&error) => (shared.tell)(Event::SnapshotStored(snapshot, false)),
+                Err(error) if is_temporary(&error) => (shared.tell)(Event::SnapshotWritten(snapshot, Err(error))),
                 Err(error) => shared.fail(error),
             }
         });
@@ -152,7 +184,7 @@ impl Writer {
     }
 }
 
-fn is_temporary(error: &io::Error) -> bool {
+pub fn is_temporary(error: &io::Error) -> bool {
     /// `ENFILE` and `EMFILE`, on which Linux, macOS and the BSDs agree.
     const OUT_OF_DESCRIPTORS: [Option<i32>; 2] = [Some(23), Some(24)];
     is_full(error) || OUT_OF_DESCRIPTORS.contains(&error.raw_os_error())
@@ -162,7 +194,8 @@ struct Thread {
     store: Store,
     shared: Arc<Shared>,
     queued: Receiver<Job>,
-    was_full: bool,
+    space: Arc<Space>,
+    measurer: Worker,
     unwritten: Option<Succession>,
     /// When the size of the log was last reported.
     measured: Option<Instant>,
@@ -179,15 +212,19 @@ impl Thread {
                 Job::NoteCluster(cluster_id) => self.store.note_cluster(cluster_id)?,
                 Job::NoteSuccession(succession) => {
                     self.unwritten = Some(succession);
-                    self.write_succession().or_else(|error| is_temporary(&error).then_some(()).ok_or(error))?;
+                    match self.write_succession() {
+                        Err(error) if is_temporary(&error) => {}
+                        written => self.unwritten = written.map(|()| None)?,
+                    }
                 }
-                Job::WriteStopFile(file) => write_stop_file(&*self.shared.directory, file)?,
+                Job::WriteStopFile(file) => self.store.patiently(|| write_stop_file(&*self.shared.directory, file))?,
                 Job::Mark(mark, base_index) => {
-                    let snapshot = mark.snapshot.clone();
-                    self.write_succession()?;
+                    let (snapshot, size) = (mark.snapshot.clone(), mark.file_bytes as usize);
+                    self.store.patiently(|| self.write_succession())?;
+                    self.unwritten = None;
                     self.store.mark_snapshot(mark)?;
                     self.store.drop_below(base_index)?;
-                    (self.shared.tell)(Event::SnapshotStored(snapshot, true));
+                    (self.shared.tell)(Event::SnapshotWritten(snapshot, Ok(size)));
                 }
                 Job::Look => {}
                 Job::Close(_done) => return Ok(()),
@@ -206,15 +243,15 @@ impl Thread {
     }
 
     fn report(&mut self) {
-        let shortage = self.store.shortage();
-        if std::mem::replace(&mut self.was_full, shortage.is_some()) != shortage.is_some() {
-            (self.shared.tell)(Event::Full(shortage));
-        }
+        self.shared.tell_full(self.store.shortage());
         if self.measured.is_none_or(|measured| measured.elapsed() >= MEASURE_INTERVAL) {
             self.measured = Some(Instant::now());
-            if let Ok(bytes) = self.store.reader().wal_bytes() {
-                (self.shared.tell)(Event::WalBytes(bytes));
-            }
+            let (reader, space, shared) = (self.store.reader().clone(), self.space.clone(), self.shared.clone());
+            self.measurer.run(move || {
+                if let Ok(bytes) = reader.wal_bytes() {
+                    (shared.tell)(Event::Measured(bytes, space.left()));
+                }
+            });
         }
     }
 
@@ -242,11 +279,7 @@ impl Thread {
         Ok(next)
     }
 
-    fn write_succession(&mut self) -> io::Result<()> {
-        if let Some(succession) = &self.unwritten {
-            write_replaced(&*self.shared.directory, succession)?;
-        }
-        self.unwritten = None;
-        Ok(())
+    fn write_succession(&self) -> io::Result<()> {
+        self.unwritten.iter().try_for_each(|succession| write_replaced(&*self.shared.directory, succession))
     }
 }

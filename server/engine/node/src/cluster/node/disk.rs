@@ -1,0 +1,110 @@
+//! How a node reacts to its disk: to finished reads and writes, to damage, and to a lack of room.
+
+use std::mem::take;
+
+use super::{ClusterNode, SNAPSHOT_REJECTED};
+use crate::cluster::log_room::{self, LogRoom};
+use crate::cluster::replica::Checksum;
+use crate::cluster::serving::{DISK_FULL, LOG_GONE};
+use crate::log::{Level, Value};
+use crate::raft::messages::{Entry, Snapshot};
+use crate::storage::directory::rejoin;
+
+const LOG_FULL: &str = "the log has reached its limit, because no snapshot has been stored";
+const LOG_NEARLY_FULL: &str = "the log is near its limit, so it grows slowly until a snapshot is stored";
+
+impl<S> ClusterNode<S> {
+    /// Record that all saves up to `number` are on disk.
+    pub fn synced(&mut self, number: u64, now: u64) {
+        self.raft.synced(number, now as i64);
+    }
+
+    /// Handle the result of `Machine::read_entries`.
+    pub fn entries_read(&mut self, first: u64, result: Result<Vec<Entry>, String>) {
+        match result {
+            _ if !self.backlog.awaits(first) => {}
+            Ok(entries) => self.backlog.fill(entries),
+            Err(problem) => self.stop = Some(format!("the log can't be read: {problem}. {}", rejoin()).into()),
+        }
+    }
+
+    /// Handle the result of `Machine::make_snapshot`, which is None if it has failed. Return whether it was wanted.
+    pub fn snapshot_made(&mut self, index: u64, result: Option<(Vec<u8>, Checksum)>) -> bool {
+        self.snapshots.made(&mut self.raft, index, result)
+    }
+
+    /// Handle the result of `Machine::store_snapshot`. After a failure, the node tries again.
+    pub fn snapshot_written(&mut self, snapshot: &Snapshot, is_stored: bool, now: u64) {
+        self.snapshots.written(snapshot, is_stored, now);
+    }
+
+    /// Record that applied entries can't be read for a peer, which then gets a snapshot from memory instead.
+    pub fn log_unreadable(&mut self, index: u64, problem: &str) {
+        if self.snapshots.replace_log(&self.raft, &self.serving.mode.replica) {
+            let text = format!("{problem}, so a snapshot from memory replaces it; check the disk");
+            self.event(Level::Error, "log_unreadable", &text, vec![("index", Value::plain(index))]);
+        }
+    }
+
+    /// Record that a stored snapshot is unusable. The node makes a new one from memory.
+    pub fn snapshot_damaged(&mut self, index: u64, problem: &str) {
+        if self.snapshots.file_is_bad(&self.raft, &self.serving.mode.replica, index) {
+            let text = format!("{problem}, so a new snapshot is made from memory; check the disk");
+            self.event(Level::Error, "snapshot_damaged", &text, vec![("index", Value::plain(index))]);
+        }
+    }
+
+    /// Schedule a snapshot, even if little has changed since the last one.
+    pub fn request_snapshot(&mut self) {
+        self.snapshots.is_requested = true;
+    }
+
+    /// Record whether the log has no room for more entries, and the cause.
+    pub fn disk_full(&mut self, is_full: bool, cause: &str, now: u64) {
+        self.has_shortage = is_full;
+        let (is_full, cause) =
+            if !is_full && self.eighths >= log_room::FULL { (true, LOG_FULL) } else { (is_full, cause) };
+        self.raft.disk_full(is_full, now as i64);
+        self.snapshots.disk_full(is_full);
+        if !is_full {
+            self.disconnect.extend(take(&mut self.refused_while_full).into_iter().map(|it| (it, SNAPSHOT_REJECTED)));
+        }
+        self.serving.set_full(is_full, cause, Vec::new());
+    }
+
+    /// Refuse all requests of a single server, including those that will never be synced.
+    pub fn log_gone(&mut self, now: u64) {
+        self.has_shortage = true;
+        self.snapshots.log_is_bad();
+        self.raft.disk_full(true, now as i64);
+        self.serving.set_full(true, LOG_GONE, self.proposals.take_unsynced(&self.raft));
+    }
+
+    pub fn log_room(&self) -> &LogRoom {
+        &self.snapshots.room
+    }
+
+    /// The disk space that the next snapshot may need, or None if it would free nothing.
+    pub fn reserved_bytes(&self) -> Option<usize> {
+        self.snapshots.reserved_bytes(&self.raft, self.replica())
+    }
+
+    /// Treat a log that has reached its limit like a full disk.
+    pub(super) fn see_room(&mut self, now: u64) {
+        let before = std::mem::replace(&mut self.eighths, self.snapshots.room.eighths());
+        if before < log_room::NEARLY_FULL && self.eighths >= log_room::NEARLY_FULL {
+            self.event(Level::Warning, "log_limit", LOG_NEARLY_FULL, Vec::new());
+        }
+        if (before >= log_room::FULL) != (self.eighths >= log_room::FULL) && !self.has_shortage {
+            if before < log_room::FULL {
+                self.event(Level::Warning, "log_limit", LOG_FULL, Vec::new());
+            }
+            self.disk_full(false, DISK_FULL, now);
+        }
+    }
+
+    /// Return whether a leader proposes no requests, and a follower acknowledges nothing.
+    pub(super) fn is_paused(&self) -> bool {
+        (self.raft.now_ns as u64) < self.snapshots.room.until_ns
+    }
+}

@@ -1,0 +1,146 @@
+"""Tests that a node keeps its log within the limit, however late its snapshots are."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from node_network import MS, SECOND, Host, Network, founded, granted
+from test_snapshots import work
+from ticketing_server.cluster.log_room import FULL, LATE
+from ticketing_server.cluster.values import SnapshotPolicy
+
+POLICY = SnapshotPolicy(trailing=3, copy_cost=-1)
+
+
+def alone(policy: SnapshotPolicy = POLICY) -> tuple[Network, Host]:
+    network = Network(1, policy=policy)
+    network.connect()
+    network.settle()
+    return network, network.hosts[0]
+
+
+def stall_replays(monkeypatch: pytest.MonkeyPatch, *hosts: Host) -> list[tuple[Host, int]]:
+    begun = []
+    for host in hosts:
+        monkeypatch.setattr(host, "make_snapshot", lambda index, it=host: begun.append((it, index)))
+    return begun
+
+
+class Holder:
+    """A client that holds one key, and renews it."""
+
+    def __init__(self, network: Network, host: Host, client: int) -> None:
+        self.host, self.key, self.sent, self.answered = host, b"key %d" % client, 0, 0
+        self.peered, _ = host.welcome(client=client)
+        host.request(self.peered, "acquire", request_id=1, wait_ms=0, lease_ms=30_000, key=self.key)
+        network.settle()
+        self.token = granted(self.peered.take())
+
+    def renew(self) -> None:
+        self.sent += 1
+        fields = {"token": self.token, "lease_ms": 30_000, "key": self.key}
+        self.host.request(self.peered, "extend", request_id=self.sent, **fields)
+
+    def flood(self) -> None:
+        """Renew for as long as the node reads, up to a small number of times."""
+        for _ in range(4):
+            if self.host.node.serving.part_bytes(self.peered.number):
+                self.renew()
+        self.check()
+
+    def check(self) -> None:
+        for name, fields in self.peered.take():
+            if name != "dropped":  # This is a sign of life.
+                self.answered += 1
+                assert (name, fields["request_id"]) == ("extended", self.answered)
+
+
+@pytest.mark.parametrize("stalled", ["alone", "leader", "followers"])
+def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
+    stalled: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network = alone()[0] if stalled == "alone" else founded(policy=POLICY)
+    leader = network.leader()
+    hosts = leader.followers() if stalled == "followers" else [leader]
+    begun, term = stall_replays(monkeypatch, *hosts), leader.node.raft.term
+    flooder, quiet = Holder(network, leader, 1), Holder(network, leader, 2)
+    for host in hosts:
+        host.node.log_room.position += POLICY.log_bytes * 15 // 16
+    for _ in range(5):
+        quiet.renew()
+        for _ in range(300):
+            flooder.flood()
+            network.run(10 * MS)
+        quiet.check()
+        assert quiet.answered == quiet.sent
+        assert all(host.node.log_room.eighths < FULL for host in hosts)
+    assert "log_limit" in hosts[0].events
+    for host, index in begun[:]:
+        host.snapshot_made(index)
+    network.run(3 * SECOND)
+    flooder.check()
+    assert (flooder.answered, leader.node.raft.term) == (flooder.sent, term)
+
+
+def test_a_table_that_is_quick_to_copy_does_not_wait_for_the_replay(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    network, host = alone(replace(POLICY, copy_cost=1, log_bytes=1 << 20))
+    begun = stall_replays(monkeypatch, host)
+    holders = [Holder(network, host, client) for client in (1, 2, 3)]
+    while host.disk.snapshot is None:
+        assert host.node.log_room.eighths <= LATE
+        holders[0].renew()
+        network.run(10 * MS)
+    ((_, index),) = begun
+    assert not host.node.snapshot_failed(index, network.now)
+
+
+def test_at_its_limit_the_log_stops_until_a_snapshot_is_stored(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    network, host = alone(replace(POLICY, log_bytes=1 << 20))
+    holder, attempts = Holder(network, host, 1), []
+
+    def fail(snapshot, file, base_index):
+        attempts.append(network.now)
+        host.interpreter.snapshot_written(host.node, snapshot, False, network.now)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(host, "store_snapshot", fail)
+        while not host.node.raft.is_full:
+            holder.renew()
+            network.run(200 * MS)
+        assert "reached its limit" in host.node.serving.full_cause
+        assert len(host.disk.entries) <= (1 << 20) // 4096 + 2
+        assert len(attempts) <= (network.now - attempts[0]) // SECOND + 1
+    network.run(2 * SECOND)
+    assert not host.node.raft.is_full
+    assert len(host.disk.entries) < 10
+    assert work(network, host, 1, 50)
+
+
+def test_no_replay_begins_before_the_last_snapshot_is_stored(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    network, host = alone(replace(POLICY, entries=10, files=0))
+    stores = []
+    with monkeypatch.context() as patch:
+        patch.setattr(host, "store_snapshot", lambda *arguments: stores.append(arguments))
+        work(network, host, 20)
+    (arguments,) = stores
+    host.store_snapshot(*arguments)
+    host.turn()
+    assert network.making == [(host, host.node.replica.index)]
+
+
+def test_after_a_failed_replay_the_next_snapshot_is_made_from_memory(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    network, host = alone(replace(POLICY, entries=10))
+    begun = stall_replays(monkeypatch, host)
+    work(network, host, 5)
+    assert host.node.snapshot_failed(begun[0][1], network.now)
+    work(network, host, 5, 10)
+    assert host.node.raft.log.base_index == host.disk.snapshot.index
