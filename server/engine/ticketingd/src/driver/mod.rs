@@ -402,6 +402,7 @@ impl<C: Core> Server<C> {
         let was_securing = socket.is_securing();
         let result = socket.read(&mut self.buffer[..room]);
         let (has_ended, is_securing, wants_write) = (socket.has_ended, socket.is_securing(), socket.wants_write());
+        let is_unfinished = has_ended && is_securing && socket.has_spoken();
         let bytes = *result.as_ref().unwrap_or(&0);
         if was_securing && !is_securing {
             self.core.dispatcher().await_hello(slot, now);
@@ -411,9 +412,7 @@ impl<C: Core> Server<C> {
         }
         match result {
             Err(error) => self.core.dispatcher().tls_failed(slot, &explain(&error), now),
-            Ok(_) if has_ended && is_securing => {
-                self.core.dispatcher().tls_failed(slot, "the handshake was not finished", now)
-            }
+            Ok(_) if is_unfinished => self.core.dispatcher().tls_failed(slot, "the handshake was not finished", now),
             Ok(_) if has_ended => self.core.dispatcher().eof(slot, now),
             Ok(_) if wants_write => self.core.dispatcher().announce(slot),
             Ok(_) => {}

@@ -41,6 +41,7 @@ struct Wire {
     is_readable: bool,
     /// Whether the peer has closed its side, so that the input must be read to its end.
     is_hung_up: bool,
+    has_read: bool,
     /// The system's number for the first error, or 0.
     failure: i32,
 }
@@ -63,6 +64,7 @@ impl Read for Wire {
             return Err(ErrorKind::WouldBlock.into());
         }
         let result = self.stream.read(buffer);
+        self.has_read |= matches!(result, Ok(1..));
         self.is_readable = match &result {
             // With epoll, a short read proves that the socket is empty, which saves a system call.
             Ok(bytes) => *bytes == buffer.len() || self.is_hung_up || !cfg!(target_os = "linux"),
@@ -109,7 +111,7 @@ pub struct Socket {
 impl Socket {
     pub fn new(stream: Box<dyn Stream>, tls: Option<Arc<Configs>>) -> Self {
         Socket {
-            wire: Wire { stream, is_readable: false, is_hung_up: false, failure: 0 },
+            wire: Wire { stream, is_readable: false, is_hung_up: false, has_read: false, failure: 0 },
             opening: tls.map(|configs| Box::new(Opening { acceptor: Acceptor::default(), configs })),
             tls: None,
             has_plaintext: false,
@@ -180,7 +182,16 @@ impl Socket {
 
     /// Whether input is waiting, even if no event has reported it yet. This may cost a system call.
     pub fn has_input(&self) -> bool {
-        self.may_have_input() || self.wire.stream.options().peek(&mut [MaybeUninit::uninit()]).is_ok_and(|it| it > 0)
+        self.may_have_input() || self.has_unread_byte()
+    }
+
+    /// Whether any byte has arrived. A health probe connects and leaves without one, which is no failure.
+    pub fn has_spoken(&self) -> bool {
+        self.wire.has_read || self.has_unread_byte()
+    }
+
+    fn has_unread_byte(&self) -> bool {
+        self.wire.stream.options().peek(&mut [MaybeUninit::uninit()]).is_ok_and(|it| it > 0)
     }
 
     pub fn is_securing(&self) -> bool {

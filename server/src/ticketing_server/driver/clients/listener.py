@@ -30,7 +30,14 @@ from ticketing_server.driver.clients.client_socket import (
     MeteredTlsSocket,
 )
 from ticketing_server.driver.clients.memory_guard import MemoryGuard
-from ticketing_server.driver.clients.sockets import BindError, Listener, bind, has_left, prepare
+from ticketing_server.driver.clients.sockets import (
+    BindError,
+    Listener,
+    bind,
+    has_input,
+    has_left,
+    prepare,
+)
 from ticketing_server.driver.clients.timeouts import GAP_S_MAX, TICK_S, Timeout
 from ticketing_server.driver.clients.tls_queue import TIMEOUT_S, TlsQueue, Turn, begun_per_turn
 from ticketing_server.driver.clock import clock_ns
@@ -409,11 +416,13 @@ class Server:
     def _begin_tls(self, accepted: socket.socket, peer: Peer, turn: Turn) -> None:
         self._accepting.remove(turn)
         error = asyncio.CancelledError() if turn.cancelled() else turn.exception()
-        if error is None and not self._is_halted:
+        # A health probe connects and leaves without a byte, which is no failure.
+        has_spoken = has_input(accepted)
+        if error is None and has_spoken and not self._is_halted:
             self._begin(accepted, peer, {"ssl": self._tls, "ssl_handshake_timeout": _YEAR_S})
             return
         accepted.close()
-        if error is not None:
+        if error is not None and has_spoken:
             self._log_tls_failure(peer, error)
 
     def _begin(self, accepted: socket.socket, peer: Peer, tls_options: dict[str, Any]) -> None:

@@ -176,6 +176,14 @@ def has_hung_up(accepted: socket.socket) -> bool:
     return bool(poll.poll(0))
 
 
+def has_input(connected: socket.socket) -> bool:
+    """Return whether a socket has an unread byte."""
+    try:
+        return bool(connected.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
+    except OSError:
+        return False
+
+
 def is_readable(connected: socket.socket) -> bool:
     """Return whether a read would find data, the end of the stream or an error."""
     poll = select.poll()

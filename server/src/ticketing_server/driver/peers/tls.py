@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 import ssl
+from contextlib import suppress
 from typing import Any
 
+from ticketing_server.driver.clients.sockets import has_input
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.peers.connection import HANDSHAKE_S
 
@@ -14,6 +18,19 @@ HANG_UPS = (ssl.SSLError, ConnectionResetError, BrokenPipeError)
 def tls_options(tls: ssl.SSLContext | None) -> dict[str, Any]:
     """Return the arguments with which the event loop opens a connection."""
     return {} if tls is None else {"ssl": tls, "ssl_handshake_timeout": HANDSHAKE_S}
+
+
+async def speaks(accepted: socket.socket) -> bool:
+    """Wait for a connection's first byte. Return False if none arrives, as from a health probe."""
+    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(accepted.fileno(), is_readable.set)
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(HANDSHAKE_S):
+                await is_readable.wait()
+    finally:
+        loop.remove_reader(accepted.fileno())
+    return has_input(accepted)
 
 
 def tls_reason(error: Exception) -> str:

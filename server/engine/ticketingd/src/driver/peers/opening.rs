@@ -114,7 +114,8 @@ impl Peers {
         }
         while let Some(place) = self.loose.iter().position(|channel| channel.ended.is_some()) {
             let channel = self.loose.remove(place);
-            if let (Some(why), false) = (&channel.tls_failure, channel.handshake.is_dialer()) {
+            let is_logged = !channel.handshake.is_dialer() && channel.socket.has_spoken();
+            if let Some(why) = channel.tls_failure.as_ref().filter(|_| is_logged) {
                 event(node, "peer_refused", &channel.address, why, Some(("reason", Value::text("tls"))), now);
             }
             self.dial_again(&channel, channel.was_refused, now);
