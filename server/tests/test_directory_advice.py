@@ -30,8 +30,9 @@ def write_newer(path: Path, what: str) -> None:
     with closing(RealDirectory(path)) as directory:
         store = Store.open(directory, count(1)).store
         configuration = Configuration(bytes(range(16)), ((0, store.identity.node_id),), 1)
-        if what == "log":
-            noop = Entry(2, 2, NOOP, 0, entries.encode_noop(Limits(), 0, 0, NEWER))
+        if what in ("log", "longer entry"):
+            payload = entries.encode_noop(Limits(), 0, 0, NEWER) + bytes(8 * (what != "log"))
+            noop = Entry(2, 2, NOOP, 0, payload)
             store.write([Save(1, HardState(2, None), None, (founding_entry(configuration), noop))])
             return
         replica = Replica()

@@ -180,7 +180,7 @@ class TestDataDirRefused:
             raise PermissionError(errno.EACCES, "Permission denied")
 
         monkeypatch.setattr(ClusterDriver, "__init__", refuse)
-        with pytest.raises(UnusableDirectory, match="by this user"):
+        with pytest.raises(UnusableDirectory, match="Permission denied for the user "):
             ServerThread(data_dir=str(tmp_path)).start()
 
     def test_check_finds_what_a_start_would_and_touches_nothing(self, tmp_path: Path) -> None:

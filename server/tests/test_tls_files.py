@@ -102,8 +102,7 @@ class TestRefusals:
         message = self.refusal(
             certificates.server_cert, certificates.server_key, Path("/no/ca.pem")
         )
-        assert message.startswith("--tls-client-ca must be a file with certificates")
-        assert "(got '/no/ca.pem': No such file" in message
+        assert message == "--tls-client-ca: '/no/ca.pem' can't be read: No such file or directory"
 
     def test_files_given_the_wrong_way_round(self, certificates: Certificates) -> None:
         message = self.refusal(certificates.server_key, certificates.server_cert)
@@ -123,7 +122,7 @@ class TestRefusals:
         empty = tmp_path / "ca.pem"
         empty.touch()
         message = self.refusal(certificates.server_cert, certificates.server_key, empty)
-        assert message.startswith("--tls-client-ca must be ")
+        assert message == f"--tls-client-ca: '{empty}' contains no certificate"
 
     def test_an_encrypted_key_does_not_ask_on_the_terminal(
         self, certificates: Certificates, tmp_path: Path

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from ticketing_server.settings import pem
+from ticketing_server.settings.permissions import unreadable
 
 LOCALHOST = ("localhost", "127.0.0.1", "::1")
 _BACKDATED = timedelta(days=1)
@@ -53,15 +54,18 @@ def new_authority(name: str, valid_for: timedelta) -> Credential:
 
 
 def load_authority(cert_path: Path, key_path: Path) -> Credential:
-    """Read a certificate authority, raising OSError or ValueError if it can't be used."""
+    """Read a certificate authority, raising ValueError if it can't be used."""
+    chain, private = _read(cert_path), _read(key_path)
     try:
-        blocks = pem.tidy(cert_path.read_bytes(), is_chain=False)
+        blocks = pem.tidy(chain, is_chain=False)
         certificate = x509.load_pem_x509_certificate(b"".join(blocks))
         public = certificate.public_key()
-    except (ValueError, UnsupportedAlgorithm, pem.PemError) as error:
+    except pem.PemError as error:
+        raise ValueError(f"{cert_path} {error}") from None
+    except (ValueError, UnsupportedAlgorithm) as error:
         raise ValueError(f"{cert_path} contains no usable certificate: {error}") from None
     try:
-        key = serialization.load_pem_private_key(pem.key(key_path.read_bytes()), None)
+        key = serialization.load_pem_private_key(pem.key(private), None)
     except pem.PemError as error:
         raise ValueError(f"{key_path} {error}") from None
     except (ValueError, UnsupportedAlgorithm) as error:
@@ -71,6 +75,13 @@ def load_authority(cert_path: Path, key_path: Path) -> Credential:
     if key.public_key() != public:
         raise ValueError(f"{key_path} does not belong to {cert_path}")
     return Credential(certificate, key)
+
+
+def _read(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise ValueError(f"{str(path)!r} {unreadable(path, error)}") from None
 
 
 def issue(

@@ -72,8 +72,8 @@ class Reloader:
             name: str, files: TlsReloader | AdminTls | Keyring, load: Callable[[], None]
         ) -> None:
             def warn() -> None:
-                if files.warning:
-                    self.log.always("warning", "settings", text=files.warning)
+                for warning in files.warnings:
+                    self.log.always("warning", "settings", text=warning)
 
             def reload() -> None:
                 load()

@@ -16,6 +16,7 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from ticketing_server.settings import access
 from ticketing_server.settings.access import Rule
+from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import Secret, read_secret_file
 from ticketing_server.settings.table import Settings
 from ticketing_server.settings.tls import TlsError
@@ -62,7 +63,7 @@ def _read(path: Path, read: Callable[[Path], _Value]) -> _Value:
     except _Unusable:
         raise
     except OSError as error:
-        raise _Unusable(f"{path} can't be read: {error.strerror}") from None
+        raise _Unusable(f"{path} {unreadable(path, error)}") from None
     except ValueError as error:
         raise _Unusable(f"{path}: {error}") from None
 

@@ -6,7 +6,7 @@ This module starts the listeners, the cluster node, the HTTP server and the admi
 from __future__ import annotations
 
 import asyncio
-import errno
+import os
 import socket
 import time
 import traceback
@@ -29,9 +29,11 @@ from ticketing_server.driver.log import EventLog
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DISK
 from ticketing_server.driver.table_choice import choose_table
+from ticketing_server.protocol.formats_gen import IDENTITY_FILE
 from ticketing_server.reloader import Reloader
 from ticketing_server.reloading import watch
 from ticketing_server.settings.addresses import Address
+from ticketing_server.settings.permissions import directory_obstacle, directory_problem
 from ticketing_server.settings.table import Settings
 from ticketing_server.settings.tls import TlsReloader
 from ticketing_server.storage.directory import UnusableDirectory
@@ -56,9 +58,6 @@ _HTTP_BACKLOG = 1024
 If the backlog filled up, new connections would be delayed by a second and health probes could time
 out. The value is large to prevent this.
 """
-_NOT_ALLOWED = frozenset((errno.EACCES, errno.EPERM, errno.EROFS))
-"""Errors caused by missing permissions or a read-only file system. All other errors are reported as
-disk errors."""
 
 
 class DiskError(Exception):
@@ -234,6 +233,12 @@ class Service:
         path = self.settings.data_dir
         if path is None:
             return None
+        if self._only_check and (obstacle := directory_obstacle(path)):
+            if os.path.exists(path / IDENTITY_FILE):
+                raise UnusableDirectory(f"data directory {path} can't be used: {obstacle}")
+            # The real start may have a volume here, or a directory from its service manager.
+            text = f"data directory {path} can't be used yet: {obstacle}"
+            self.log.always("warning", "settings", text=text)
         if self._only_check and not path.exists():
             refuse_if_nested(path)
             return None
@@ -245,12 +250,9 @@ class Service:
                 self.settings, self._on_node_event, self._fail, only_check=self._only_check
             )
         except OSError as error:
+            if cause := directory_problem(path, error):
+                raise UnusableDirectory(f"data directory {path} can't be used: {cause}") from error
             reason = error.strerror or str(error)
-            if error.errno in _NOT_ALLOWED:
-                raise UnusableDirectory(
-                    f"data directory {path} can't be read or written by this user: {reason}; change"
-                    " its owner or its mode, or set another --data-dir"
-                ) from error
             raise DiskError(f"data directory {path} can't be read or written: {reason}") from error
 
     def _fail(self, code: int, reason: str) -> None:

@@ -279,12 +279,11 @@ def test_tls_with_and_without_a_certificate_of_its_own(
         assert refusal(capsys, NO_ANSWER, *at).startswith(f"{address(server)} doesn't answer as")
         nothing = tmp_path / "nothing.pem"
         assert refusal(capsys, USAGE, *at, "--tls-ca", str(nothing)) == (
-            f"--tls-ca must be a file in PEM format (got {str(nothing)!a}: No such file or"
-            " directory)"
+            f"--tls-ca: {str(nothing)!a} can't be read: No such file or directory"
         )
         nothing.write_text("nothing")
         assert refusal(capsys, USAGE, *at, "--tls-ca", str(nothing)) == (
-            f"--tls-ca must be a file in PEM format (got {str(nothing)!a})"
+            f"--tls-ca: {str(nothing)!a} contains no certificate"
         )
 
 

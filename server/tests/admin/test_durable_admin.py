@@ -193,7 +193,7 @@ class TestDurable:
         words = ("restore", "--snapshot", str(path), "--data-dir", to)
         beginning = f"--snapshot must be a file from `ticketing-admin snapshot` (got {str(path)!a}"
         missing = refusal(capsys, USAGE, *words)
-        assert missing == f"{beginning}: No such file or directory)"
+        assert missing == f"--snapshot: {str(path)!a} can't be read: No such file or directory"
         path.write_bytes(b"something else")
         other = refusal(capsys, DIRECTORY, *words)
         assert other.startswith(beginning)

@@ -85,8 +85,8 @@ def test_what_is_wrong_is_named(tmp_path: Path) -> None:
     assert refusal({}, tls_cert=Path("c")) == "--tls-cert and --tls-key must be used together"
     missing = tmp_path / "missing"
     assert refusal({}, secret_file=missing) == (
-        f"--secret-file must be a copy of the server's --admin-secret-file (got {str(missing)!a}:"
-        " No such file or directory)"
+        f"--secret-file: {str(missing)!a} can't be read: No such file or directory; it must be a"
+        " copy of the server's --admin-secret-file"
     )
     assert refusal({"TICKETING_ADMIN_SECRET": "short"}) == (
         "TICKETING_ADMIN_SECRET: the secret 'default' must have 16 to 1,024 printable ASCII"

@@ -178,9 +178,9 @@ fn start(given: &Given, action: Action) -> Result<(), Failure> {
     result
 }
 
-fn check(settings: &Settings, log: Log) -> Result<(), Failure> {
+fn check(settings: &Settings, mut log: Log) -> Result<(), Failure> {
     if let Some(path) = &settings.data_dir {
-        open_node::check(settings, path)?;
+        open_node::check(settings, path, &mut log)?;
     }
     log_tls_warnings(&mut Server::in_memory(settings, log)?, settings);
     print("ticketingd would start")

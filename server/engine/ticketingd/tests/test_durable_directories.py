@@ -105,6 +105,53 @@ def test_a_damaged_or_stopped_directory(
     assert contents(tmp_path) == before | {tmp_path / "lock": b""}
 
 
+@pytest.mark.parametrize("has_lock", [True, False])
+@pytest.mark.parametrize("what", ["log", "longer entry", "table", "snapshot", "identity"])
+def test_a_newer_directory_is_refused_untouched(
+    what: str, has_lock: bool, command: list[str], tmp_path: Path
+) -> None:
+    before = write_untidy_newer(tmp_path, what, has_lock=has_lock)
+    for words in (["--check"], []):
+        code, text = refusal(command, tmp_path, *words)
+        assert (code, "Start the newer release again" in text) == (4, True), text
+        assert contents(tmp_path) == before
+
+
+@pytest.mark.parametrize("has_lock", [True, False])
+@pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
+def test_the_offline_commands_leave_a_newer_directory_untouched(
+    what: str, has_lock: bool, tmp_path: Path, capsys: Capture
+) -> None:
+    before = write_untidy_newer(tmp_path, what, has_lock=has_lock)
+    for words in (
+        ["recover", "--yes"],
+        ["grow", "--slots=3", "--slot=0"],
+        ["restore", f"--snapshot={FIXTURES / COMMITS[-1] / 'backup'}"],
+    ):
+        assert admin([*words, f"--data-dir={tmp_path}"]) == 4
+        assert contents(tmp_path) == before
+        assert "Start the newer release again" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("what", ["table", "snapshot"])
+def test_a_newer_backup_is_called_that(what: str, tmp_path: Path, capsys: Capture) -> None:
+    write_newer(tmp_path / "old", what)
+    words = [f"--snapshot={snapshot(tmp_path / 'old')}", f"--data-dir={tmp_path}/new"]
+    assert admin(["restore", *words]) == 4
+    assert "is from a newer release" in capsys.readouterr().err
+
+
+def write_untidy_newer(path: Path, what: str, *, has_lock: bool) -> dict[Path, bytes | None]:
+    """Add all that a start cleans up to a newer directory, and return its contents."""
+    write_newer(path, what)
+    for name in ("spare", "identity.tmp", f"snapshot-{9:020}-{0:08}"):
+        (path / name).write_bytes(b"left over")
+    flip(path / FIRST_SEGMENT, 100 * f.SECTOR_BYTES)
+    if not has_lock:
+        (path / "lock").unlink()
+    return contents(path)
+
+
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
 def test_a_newer_directory(what: str, program: str, tmp_path: Path, capsys: Capture) -> None:
     write_newer(tmp_path, what)
@@ -237,7 +284,7 @@ def test_a_data_directory_adds_the_same_metrics(program: str, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("name", ["durable", "backup"])
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", test_released.WRITERS)
 def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
     commit: str, name: str, program: str, tmp_path: Path
 ) -> None:

@@ -107,7 +107,7 @@ def restore(expected: Snapshot | None, data: bytes | None, table_type: type[Tabl
 
 
 def is_newer(data: bytes) -> bool:
-    """Return whether a file that `read` rejects has the format of a newer release."""
+    """Return whether a file has the format of a newer release."""
     if data.startswith(MAGIC[:-1]) and data[: len(MAGIC)] > MAGIC:
         return True
     try:

@@ -22,7 +22,7 @@ from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.dispatcher.interface import Output
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
-from ticketing_server.driver.disk.real_directory import RealDirectory
+from ticketing_server.driver.disk.opening import lock_directory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_snapshot
 from ticketing_server.driver.disk.space import Space
 from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
@@ -99,7 +99,7 @@ class ClusterDriver:
         self._log = log
         self._fail = fail
         self._path: Path = settings.data_dir
-        self._directory = RealDirectory(self._path, only_check=only_check)
+        self._directory = lock_directory(self._path, only_check=only_check)
         try:
             directory = UntouchedDirectory(self._directory) if only_check else self._directory
             self._store, self._identity, self.node, self.is_new = open_node(settings, directory)

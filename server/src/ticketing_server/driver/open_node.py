@@ -6,19 +6,19 @@ import shlex
 import time
 from typing import NamedTuple
 
-from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.successor import stored_succession
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
 from ticketing_server.driver.clock import clock_ns
-from ticketing_server.driver.entropy import cheap_numbers, secret_numbers
+from ticketing_server.driver.disk.opening import open_store
+from ticketing_server.driver.entropy import cheap_numbers
 from ticketing_server.driver.table_choice import choose_table
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.settings import hints
 from ticketing_server.settings.table import Settings
-from ticketing_server.storage.directory import KEEP_NEWER, Directory, UnusableDirectory
+from ticketing_server.storage.directory import Directory, UnusableDirectory
 from ticketing_server.storage.identity import Identity
 from ticketing_server.storage.stop_files import refuse_if_stopped
 from ticketing_server.storage.store import Store
@@ -41,7 +41,7 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
     Raise `UnusableDirectory` if the directory doesn't match the settings.
     """
     refuse_if_stopped(directory)
-    opened = Store.open(directory, secret_numbers())
+    opened = open_store(directory)
     identity = opened.identity
     cluster = settings.cluster
     clients = cluster.clients if cluster is not None else settings.listen[:1]
@@ -55,9 +55,6 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
         failover_grace_ms=settings.failover_grace_ms,
         restart_grace_ms=settings.limits.restart_grace_ms,
     )
-    newer = UnusableDirectory(
-        f"data directory {directory.label} is from a newer release. {KEEP_NEWER}"
-    )
     policy = None if settings.memory is None else SnapshotPolicy().within(settings.memory.log_bytes)
     try:
         place = place._replace(succession=stored_succession(opened))
@@ -67,13 +64,9 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
             policy=policy, table_type=choose_table(settings),
         )  # fmt: skip
     except ValueError as error:
-        if snapshot_file.is_newer(opened.snapshot_file or b""):
-            raise newer from error
         raise UnusableDirectory(
             f"the snapshot in data directory {directory.label} can't be used: {error}. {REJOIN}"
         ) from error
-    if node.table_versions[0] > place.table_version:
-        raise newer
     _check_place(settings, directory.label, identity.node_id, node.raft.configuration)
     return OpenedNode(
         opened.store, identity, node, not (opened.restored.entries or opened.snapshot_file)

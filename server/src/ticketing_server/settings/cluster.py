@@ -14,6 +14,7 @@ from typing import Any
 
 from ticketing_server.protocol.constants_gen import KEEPALIVE_S_CLUSTER
 from ticketing_server.settings.addresses import Address
+from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import read_secret_file, weak_secrets
 from ticketing_server.settings.sources import (
     Given,
@@ -144,7 +145,11 @@ def check_data_dir(given: Given, settings: Settings) -> None:
                 {"failover-grace": None},
             )
         return
-    problem = _problem_of_folder(path)
+    try:
+        problem = _problem_of_folder(path)
+    except OSError as error:
+        called = given.called("data-dir")
+        raise SettingsError(f"{called}: {shown(str(path))} {unreadable(path, error)}") from None
     if problem:
         text = (
             f"{given.called('data-dir')} must be a directory, or a new one in a directory that"
@@ -157,12 +162,9 @@ def check_data_dir(given: Given, settings: Settings) -> None:
 
 
 def _problem_of_folder(path: Path) -> str:
-    try:
-        if path.exists():
-            return "" if path.is_dir() else "which is not a directory"
-        return "" if path.absolute().parent.is_dir() else _NO_PARENT
-    except OSError as error:
-        return f"which can't be read: {error.strerror}"
+    if path.exists():
+        return "" if path.is_dir() else "which is not a directory"
+    return "" if path.absolute().parent.is_dir() else _NO_PARENT
 
 
 def cluster_warnings(settings: Settings) -> list[str]:

@@ -22,6 +22,7 @@ from ticketing_server.settings.cluster import (
 )
 from ticketing_server.settings.memory import with_max_memory
 from ticketing_server.settings.open_ports import open_ports
+from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import (
     Secret,
     check_admin_secrets,
@@ -159,10 +160,7 @@ def _with_access(given: Given, settings: Settings) -> Settings:
         for what, values in settings.privileged.items():
             access.check_apart(secrets, what, values)
     except OSError as error:
-        raise SettingsError(
-            f"{called} must be a file with lines of `name prefix` (got {shown(str(path))}: can't be"
-            f" read: {error.strerror})"
-        ) from None
+        raise SettingsError(f"{called}: {shown(str(path))} {unreadable(path, error)}") from None
     except ValueError as error:
         raise SettingsError(f"{called} {shown(str(path))}: {error}") from None
     return replace(settings, secrets=secrets, rules=rules)

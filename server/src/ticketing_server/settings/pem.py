@@ -14,7 +14,7 @@ import ssl
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
 
@@ -25,6 +25,22 @@ _KEY = re.compile(
 _TRUSTED = b"TRUSTED CERTIFICATE"
 _CERTIFICATES = (b"CERTIFICATE", b"X509 CERTIFICATE", _TRUSTED)
 _BUNDLES = (b"PKCS7", b"CMS")
+_HEADER = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...)"
+"""The start of an ASN.1 sequence. Windows and Java may leave the length open."""
+_DER_KEY = "is a private key in DER format, not PEM; convert it with: openssl pkey -inform DER"
+_BINARY = {
+    rb"\x02\x01\x03": "is a PKCS #12 (PFX) file, not PEM; convert it with: openssl pkcs12 {}",
+    rb"\x02\x01[\x00\x01]": _DER_KEY,
+    _HEADER + rb"\x06": _DER_KEY,
+    _HEADER + rb"[\xa0\x02]": (
+        "is a certificate in DER format, not PEM; convert it with: openssl x509 -inform DER"
+    ),
+    rb"\x06\x09": (
+        "is a PKCS #7 file in DER format, not PEM; convert it with: openssl pkcs7 -inform DER"
+        " -print_certs"
+    ),
+}
+"""The binary formats, by the first bytes in their outer sequence."""
 _DESCRIPTORS = Path("/proc/self/fd")
 
 
@@ -33,7 +49,10 @@ class PemError(Exception):
 
 
 def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
-    """Return a block for each certificate, in the form that OpenSSL and gRPC read."""
+    """Return a block for each certificate, in the form that OpenSSL and gRPC read.
+
+    There is at least one.
+    """
     blocks: list[bytes] = []
     for number, label, lines in _blocks(content):
         if label in _BUNDLES:
@@ -47,18 +66,34 @@ def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
                 # OpenSSL reads this label only at the start of a chain.
                 label, lines = b"CERTIFICATE", base64.encodebytes(certificate).split()
             blocks.append(_block(label, lines))
+    if not blocks:
+        raise PemError(_instead_of("certificate", content))
     return blocks
 
 
 def key(content: bytes) -> bytes:
     """Return a block with a file's first private key, in the form that OpenSSL and gRPC read."""
-    content = _plain(content)
-    found = _KEY.search(content)
+    text = _plain(content)
+    found = _KEY.search(text)
     if found and not found[1].startswith(b"ENCRYPTED"):
         return _block(found[1], found[2].split())
-    if b"ENCRYPTED" in content:
+    if b"ENCRYPTED" in text:
         raise PemError("is encrypted; use a copy without a password")
-    raise PemError("is damaged" if b"PRIVATE KEY-----" in content else "contains no private key")
+    if b"PRIVATE KEY-----" in text:
+        raise PemError("is damaged")
+    raise PemError(_instead_of("private key", content))
+
+
+def _instead_of(wanted: str, content: bytes) -> str:
+    """Say what a file is that lacks a certificate or a private key."""
+    for start, text in _BINARY.items():
+        if re.match(_HEADER + start, content, re.DOTALL):
+            part = "-nokeys" if wanted == "certificate" else "-nocerts -nodes"
+            return f"{text.format(part)} -in FILE -out NEW.pem"
+    with suppress(PemError):
+        for _, label, _ in _blocks(content):
+            return f"contains no {wanted}, only a {label.decode()} block"
+    return f"contains no {wanted}"
 
 
 def _block(label: bytes, lines: list[bytes]) -> bytes:

@@ -20,6 +20,7 @@ from ticketing_server.settings.as_written import (
     unwrapped,
     variables,
 )
+from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import Secret, check_secret
 from ticketing_server.settings.table import BY_NAME, SETTINGS, TlsFiles
 from ticketing_server.settings.values import DURATION_EXAMPLES
@@ -156,15 +157,15 @@ def read_file(given: Given, name: str, read: Callable[[Path], Any], path: Path, 
 
     `holds` describes the expected contents, for use in the error message.
     """
-    problem = f"{given.called(name)} must be a file with {holds} (got {shown(str(path))}"
+    called, named = given.called(name), shown(str(path))
     try:
         return read(path)
     except OSError as error:
-        problem += f": can't be read: {error.strerror})"
+        problem = f"{called}: {named} {unreadable(path, error)}"
         if isinstance(error, FileNotFoundError) and os.path.isdir(path.parent):
             raise given.refusal(problem, {}, before=make_secret(str(path))) from None
     except ValueError as error:
-        problem += f": {error})"
+        problem = f"{called} must be a file with {holds} (got {named}: {error})"
     raise SettingsError(problem)
 
 

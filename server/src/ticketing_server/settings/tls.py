@@ -11,8 +11,10 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from ticketing_server.settings import pem
+from ticketing_server.settings import chains, pem
+from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.table import TlsFiles
 
 _MISMATCHES = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
@@ -25,6 +27,14 @@ class TlsError(Exception):
     """
 
 
+class _Loaded(NamedTuple):
+    context: ssl.SSLContext
+    expires_unix_s: dict[str, float]
+    unfit: dict[str, str]
+    """A message for each purpose that the port needs, but the chain doesn't allow."""
+    warnings: list[str]
+
+
 class TlsReloader:
     """Holds the current TLS context, and detects changes to the underlying files."""
 
@@ -32,7 +42,7 @@ class TlsReloader:
         """Load the TLS files, raising TlsError on failure."""
         self.files = files
         self._seen = self._signature()
-        self.context, self.expires_unix_s, self.warning = _load(files)
+        self._use(_load(files))
 
     def reload(self) -> ssl.SSLContext:
         """Reload the TLS files and return the new context.
@@ -40,8 +50,16 @@ class TlsReloader:
         If TlsError is raised, the old context stays in use.
         """
         self._seen = self._signature()
-        self.context, self.expires_unix_s, self.warning = _load(self.files)
+        loaded = _load(self.files)
+        for purpose, problem in loaded.unfit.items():
+            # If the chain in use lacks the purpose too, keeping it would only let it expire.
+            if purpose not in self._unfit:
+                raise TlsError(problem)
+        self._use(loaded)
         return self.context
+
+    def _use(self, loaded: _Loaded) -> None:
+        self.context, self.expires_unix_s, self._unfit, self.warnings = loaded
 
     def changed(self) -> bool:
         """Return whether any TLS file has changed since the last load attempt."""
@@ -59,8 +77,24 @@ def _identity(path: Path) -> tuple[int, int, int] | None:
     return found.st_mtime_ns, found.st_size, found.st_ino
 
 
-def _load(files: TlsFiles) -> tuple[ssl.SSLContext, dict[str, float], str]:
-    """Return a context, the expiry times, and a warning if there is one."""
+def _unfit(files: TlsFiles, chain: bytes) -> dict[str, str]:
+    flag = f"--{files.prefix}tls-cert"
+    needed, result = [chains.SERVER_AUTH], "so clients refuse it; use one with serverAuth"
+    if files.prefix == "peer-":
+        needed.append(chains.CLIENT_AUTH)
+        result = (
+            "so other nodes refuse it; use one with serverAuth and clientAuth, from your own"
+            " authority if a public one doesn't issue both"
+        )
+    problems = {purpose: chains.missing_purpose(chain, purpose) for purpose in needed}
+    return {
+        purpose: f"{flag}: {str(files.cert)!r} {problem}, {result}"
+        for purpose, problem in problems.items()
+        if problem
+    }
+
+
+def _load(files: TlsFiles) -> _Loaded:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
@@ -69,18 +103,18 @@ def _load(files: TlsFiles) -> tuple[ssl.SSLContext, dict[str, float], str]:
     # long-lived, so resumption would save little time anyway.
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
-    _load_chain(context, files)
-    expires, warning = _expiry("server", files.cert), ""
+    unfit = _unfit(files, _load_chain(context, files))
+    expires, found = _expiry("server", files.cert), [*unfit.values()]
     if files.client_ca is not None:
         if pem.has_revocation_list(_load_authorities(context, files)):
-            warning = (
+            found.append(
                 f"{files.ca_flag}: {str(files.client_ca)!r} contains a revocation list, which the"
                 " server ignores, so revoked certificates still work; to lock one out, remove its"
                 " authority from the file"
             )
         context.verify_mode = ssl.CERT_REQUIRED
         expires |= _expiry("client_ca", files.client_ca)
-    return context, expires, warning
+    return _Loaded(context, expires, unfit, found)
 
 
 def dial_context(files: TlsFiles) -> ssl.SSLContext:
@@ -95,20 +129,23 @@ def dial_context(files: TlsFiles) -> ssl.SSLContext:
     return context
 
 
-def _load_chain(context: ssl.SSLContext, files: TlsFiles) -> None:
+def _load_chain(context: ssl.SSLContext, files: TlsFiles) -> bytes:
+    """Add the chain and its key to a context, and return the contents of the chain's file."""
     cert_flag, key_flag = f"--{files.prefix}tls-cert", f"--{files.prefix}tls-key"
     cert, key = repr(str(files.cert)), repr(str(files.key))
     chain = _read(cert_flag, files.cert)
-    if not _blocks(cert_flag, files.cert, chain):
-        raise TlsError(f"{cert_flag}: {cert} contains no certificate")
+    _blocks(cert_flag, files.cert, chain)
+    private = _read(key_flag, files.key)
     try:
         with (
             _tidied(cert_flag, files.cert, chain) as cert_path,
-            _tidied(key_flag, files.key, _read(key_flag, files.key)) as key_path,
+            _tidied(key_flag, files.key, private) as key_path,
         ):
             # The file may change after it was read, and OpenSSL must never prompt for a password.
             context.load_cert_chain(cert_path, key_path, password="")
     except OSError as error:
+        if problem := chains.wrong_order(chain, private):
+            raise TlsError(f"{cert_flag}: {cert} {problem}") from None
         reason = error.reason if isinstance(error, ssl.SSLError) else ""
         if reason in _MISMATCHES:
             raise TlsError(f"{key_flag}: {key} does not belong to {cert}") from None
@@ -119,13 +156,14 @@ def _load_chain(context: ssl.SSLContext, files: TlsFiles) -> None:
             f"{cert_flag} and {key_flag} must be a certificate chain and its key in PEM format (got"
             f" {cert} and {key}: {_reason(error)})"
         ) from None
+    return chain
 
 
 def _load_authorities(context: ssl.SSLContext, files: TlsFiles) -> bytes:
     """Add the authorities to a context, and return the contents of their file."""
     assert files.client_ca is not None
+    content = _read(files.ca_flag, files.client_ca)
     try:
-        content = files.client_ca.read_bytes()
         with _tidied(files.ca_flag, files.client_ca, content) as path:
             context.load_verify_locations(cafile=path)
     except OSError as error:
@@ -140,7 +178,7 @@ def _read(flag: str, path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise TlsError(f"{flag}: {str(path)!r} can't be read: {error.strerror}") from None
+        raise TlsError(f"{flag}: {str(path)!r} {unreadable(path, error)}") from None
 
 
 def _blocks(flag: str, path: Path, content: bytes) -> list[bytes]:
@@ -163,11 +201,8 @@ def _tidied(flag: str, path: Path, content: bytes) -> Iterator[Path]:
 
 
 def read_for_grpc(flag: str, path: Path) -> bytes:
-    """Return a PEM file's contents in a form of which gRPC skips nothing.
-
-    Raises OSError or TlsError.
-    """
-    return b"".join(_blocks(flag, path, path.read_bytes()))
+    """Return a PEM file's contents in a form of which gRPC skips nothing, or raise TlsError."""
+    return b"".join(_blocks(flag, path, _read(flag, path)))
 
 
 def _reason(error: OSError) -> str:
@@ -185,7 +220,7 @@ def _expiry(use: str, path: Path) -> dict[str, float]:
     except pem.PemError as error:
         raise TlsError(f"{str(path)!r} {error}") from None
     except OSError as error:
-        raise TlsError(f"{str(path)!r} can't be read: {error.strerror}") from None
+        raise TlsError(f"{str(path)!r} {unreadable(path, error)}") from None
     ends = []
     for block in blocks:
         # OpenSSL has accepted the file. The stricter parser must not keep the server from starting.

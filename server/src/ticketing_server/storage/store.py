@@ -134,18 +134,21 @@ class Store:
 
     @classmethod
     def open(
-        cls, directory: Directory, entropy: Iterator[int], sizes: Sizes = DEFAULT_SIZES
-    ) -> Opened:
+        cls, directory: Directory, entropy: Iterator[int], sizes: Sizes = DEFAULT_SIZES,
+        check: Callable[[Restored, bytes | None], None] = lambda restored, file: None,
+    ) -> Opened:  # fmt: skip
         """Open a data directory, raising `UnusableDirectory` if it can't be used.
 
         `entropy` is an infinite iterator of random 64-bit numbers, used to generate an identity if
-        the directory is new.
+        the directory is new. `check` gets the state and the snapshot file before the first write,
+        and may raise an error.
         """
         identity = identify(directory, entropy)
         log = read_log(directory, identity.log_id)
         mark = log.replay.mark
         snapshot_file = None if mark is None else marked_snapshot(directory, mark)
         restored = restored_state(directory, log, identity)
+        check(restored, snapshot_file)
         store = cls(directory, identity, sizes)
         store._begin(log)
         store._note_log(_cluster_id(restored.snapshot, [restored]))

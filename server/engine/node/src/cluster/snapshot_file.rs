@@ -70,7 +70,7 @@ pub fn restore(expected: Option<&Snapshot>, data: Option<&[u8]>) -> Result<Repli
     }
 }
 
-/// Return whether a file that `read` rejects has the format of a newer release.
+/// Return whether a file has the format of a newer release.
 pub fn is_newer(data: &[u8]) -> bool {
     let (version, prefix) = SNAPSHOT_MAGIC.split_last().expect("a magic with a version");
     data.strip_prefix(prefix).is_some_and(|rest| rest.first() > Some(version))

@@ -91,10 +91,21 @@ impl Store {
         entropy: &mut dyn FnMut() -> u64,
         sizes: Sizes,
     ) -> Result<Opened, OpenError> {
+        Store::open_checked(directory, entropy, sizes, |_, _| Ok(()))
+    }
+
+    /// Like `open`, but `check` gets the state and the snapshot file before the first write.
+    pub fn open_checked(
+        directory: Arc<dyn Directory>,
+        entropy: &mut dyn FnMut() -> u64,
+        sizes: Sizes,
+        check: impl FnOnce(&Restored, Option<&[u8]>) -> Result<(), OpenError>,
+    ) -> Result<Opened, OpenError> {
         let identity = identify(&*directory, entropy)?;
         let mut log = read_log(&*directory, identity.log_id)?;
         let snapshot_file = log.replay.mark.as_ref().map(|mark| marked_snapshot(&*directory, mark)).transpose()?;
         let restored = restored_state(&*directory, &mut log.replay, &identity)?;
+        check(&restored, snapshot_file.as_deref())?;
         let contents = Contents { mark: log.replay.mark.take(), places: take(&mut log.replay.places) };
         let highest_of = |segment| (segment, log.replay.highest.get(&segment).copied().unwrap_or(0));
         let mut store = Store {

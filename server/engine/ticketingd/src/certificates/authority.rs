@@ -13,6 +13,7 @@ use ring::signature::{EcdsaKeyPair, KeyPair, ECDSA_P256_SHA256_ASN1_SIGNING as S
 use rustls::pki_types::DnsName;
 
 use crate::driver::system;
+use crate::settings::permissions::unreadable;
 use crate::settings::tls::certificate::{
     ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE, PURPOSES, SERVER_AUTH,
     SUBJECT_KEY_ID,
@@ -76,7 +77,7 @@ impl Authority {
     }
 
     pub fn load(certificate_path: &Path, key_path: &Path) -> Result<Self, String> {
-        let read = |path| std::fs::read(path).map_err(|error| format!("{path:?} can't be read: {error}"));
+        let read = |path| std::fs::read(path).map_err(|error| format!("{path:?} {}", unreadable(path, &error)));
         let own = pem::certificates(&read(certificate_path)?).map_err(|why| format!("{certificate_path:?} {why}"))?;
         let key = pem::key(&read(key_path)?).map_err(|why| format!("{key_path:?} {why}"))?;
         let key = EcdsaKeyPair::from_pkcs8(&SIGNING, key.secret_der(), &SystemRandom::new()).map_err(|_| {

@@ -25,7 +25,7 @@ use super::disk::writer::{self, Writer};
 use super::listener::Listener;
 use super::machine::{Event, Inbox, RealMachine};
 use super::node_watch::{is_restore_pause, NodeWatch};
-use super::open_node::{failure, open_node, OpenedNode};
+use super::open_node::{failure, lock, open_node, OpenedNode};
 use super::peers::{Peers, Plumbing, Unreadable};
 use super::snapshot_waiters::{SnapshotWaiters, Waiter};
 use super::socket::Socket;
@@ -69,8 +69,7 @@ impl NodeDriver {
         // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
-        let disk::Locked { directory, is_gone, space } =
-            disk::lock(path, false).map_err(|error| failure(path, error))?;
+        let disk::Locked { directory, is_gone, space } = lock(path).map_err(|error| failure(path, error))?;
         let watch = NodeWatch::new(directory.label().into());
         let OpenedNode { store, mut node, is_new } =
             open_node(settings, directory, log).map_err(|error| failure(path, error))?;

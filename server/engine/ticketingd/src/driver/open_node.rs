@@ -1,6 +1,5 @@
 //! Creates a node from its data directory.
 
-use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,8 +8,10 @@ use ticketing_node::cluster::snapshot_file;
 use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::explain;
-use ticketing_node::log::Log;
-use ticketing_node::raft::configuration::Configuration;
+use ticketing_node::formats_gen::IDENTITY_FILE;
+use ticketing_node::log::{Level, Log};
+use ticketing_node::raft::configuration::{founding_version, Configuration};
+use ticketing_node::raft::messages::{Entry, FOUND, NOOP};
 use ticketing_node::storage::directory::{Directory, OpenError, KEEP_NEWER};
 use ticketing_node::storage::stop_files::refuse_if_stopped;
 use ticketing_node::storage::store::{Opened, Sizes, Store};
@@ -23,6 +24,7 @@ use super::system::{clock_ns, random, unix_ms};
 use crate::cli::Failure;
 use crate::settings::as_written::for_shell;
 use crate::settings::cluster::ClusterSettings;
+use crate::settings::permissions::{directory_obstacle, directory_problem};
 use crate::settings::Settings;
 
 pub struct OpenedNode {
@@ -32,11 +34,48 @@ pub struct OpenedNode {
     pub is_new: bool,
 }
 
+/// Open or create a directory, and lock it.
+pub fn lock(path: &Path) -> Result<disk::Locked, OpenError> {
+    if path.join(IDENTITY_FILE).exists() && path.join(disk::LOCK).symlink_metadata().is_err() {
+        // Creating the lock file is a write too. It is rarely missing, so the log is read twice.
+        open_store(untouched(path)?)?;
+    }
+    disk::lock(path, false)
+}
+
+fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
+    Ok(Arc::new(UntouchedDirectory::new(disk::lock(path, true)?.directory)?))
+}
+
+/// Open a directory's store, and refuse that of a newer release before anything is written to it.
+fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
+    let newer = format!("data directory {} is from a newer release. {KEEP_NEWER}", directory.label());
+    Store::open_checked(directory, &mut draw, Sizes::default(), |restored, file| {
+        match file.is_some_and(snapshot_file::is_newer) || restored.entries.iter().any(is_newer) {
+            true => Err(OpenError::Unusable(newer)),
+            false => Ok(()),
+        }
+    })
+}
+
+fn is_newer(entry: &Entry) -> bool {
+    match entry.kind {
+        // The version comes first, and a newer release may have changed the rest.
+        NOOP => entry.payload.bytes().first() > Some(&TABLE_VERSION),
+        FOUND => founding_version(entry.payload.bytes()) > TABLE_VERSION,
+        _ => false,
+    }
+}
+
+fn draw() -> u64 {
+    u64::from_be_bytes(random())
+}
+
 /// Load a node from its data directory, or create a new one.
 pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Log) -> Result<OpenedNode, OpenError> {
-    let (label, draw) = (directory.label().to_owned(), || u64::from_be_bytes(random()));
+    let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
-    let mut opened = Store::open(directory, &mut { draw }, Sizes::default())?;
+    let mut opened = open_store(directory)?;
     let succession = stored_succession(&mut opened)?;
     let Opened { store, restored, snapshot_file } = opened;
     let is_new = restored.entries.is_empty() && snapshot_file.is_none();
@@ -73,15 +112,9 @@ pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Log) -
         };
         ClusterNode::new(place, restored, snapshot_file.as_deref(), surroundings, clock_ns())
     });
-    let newer = || OpenError::Unusable(format!("data directory {label} is from a newer release. {KEEP_NEWER}"));
-    let node = match node {
-        Ok(node) if node.table_versions().0 > TABLE_VERSION => return Err(newer()),
-        Ok(node) => node,
-        Err(_) if snapshot_file.is_some_and(|file| snapshot_file::is_newer(&file)) => return Err(newer()),
-        Err(problem) => {
-            return Err(OpenError::lost(format!("the snapshot in data directory {label} can't be used: {problem}")))
-        }
-    };
+    let node = node.map_err(|problem| {
+        OpenError::lost(format!("the snapshot in data directory {label} can't be used: {problem}"))
+    })?;
     check_place(cluster, &label, node_id, node.raft().configuration()).map_err(OpenError::Unusable)?;
     Ok(OpenedNode { store, node, is_new })
 }
@@ -114,26 +147,32 @@ fn check_place(cluster: Option<&ClusterSettings>, label: &str, own: u64, stored:
 }
 
 /// Test whether a node would start from this directory, without creating or changing anything.
-pub fn check(settings: &Settings, path: &Path) -> Result<(), Failure> {
+pub fn check(settings: &Settings, path: &Path, log: &mut Log) -> Result<(), Failure> {
+    if let Some(obstacle) = directory_obstacle(path) {
+        let start = format!("data directory {} can't be used", path.display());
+        if path.join(IDENTITY_FILE).exists() {
+            return Err(Failure::DataDir(format!("{start}: {obstacle}")));
+        }
+        // The real start may have a volume here, or a directory from its service manager.
+        log.always(Level::Warning, "settings", &format!("{start} yet: {obstacle}"), Vec::new());
+    }
     let check = || {
         if !path.exists() {
             return nesting::refuse_if_nested(path);
         }
-        let untouched = UntouchedDirectory::new(disk::lock(path, true)?.directory)?;
-        open_node(settings, Arc::new(untouched), Log::silent()).map(drop)
+        open_node(settings, untouched(path)?, Log::silent()).map(drop)
     };
     check().map_err(|error| failure(path, error))
 }
 
 /// Return how the command fails if the directory at `path` can't be opened.
 pub fn failure(path: &Path, error: OpenError) -> Failure {
-    let start = format!("data directory {} can't be read or written", path.display());
+    let label = path.display();
     match error {
         OpenError::Unusable(text) => Failure::DataDir(text),
-        OpenError::Io(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => {
-            let advice = "change its owner or its mode, or set another --data-dir";
-            Failure::DataDir(format!("{start} by this user: {}; {advice}", explain(&error)))
-        }
-        OpenError::Io(error) => Failure::Disk(format!("{start}: {}", explain(&error))),
+        OpenError::Io(error) => match directory_problem(path, &error) {
+            Some(cause) => Failure::DataDir(format!("data directory {label} can't be used: {cause}")),
+            None => Failure::Disk(format!("data directory {label} can't be read or written: {}", explain(&error))),
+        },
     }
 }

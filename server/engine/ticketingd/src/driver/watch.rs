@@ -8,6 +8,7 @@ use ticketing_node::SECOND;
 
 use crate::settings::access::{Access, Contents};
 use crate::settings::doors::Door;
+use crate::settings::tls::certificate::Role;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
 
 /// The names of the files in metrics.
@@ -74,6 +75,15 @@ struct DoorFile {
     watched: Watched<Read<Vec<Secret>>>,
 }
 
+/// The TLS files of a port.
+struct PortFiles {
+    name: &'static str,
+    files: TlsFiles,
+    watched: Watched<Read<Pems>>,
+    /// The roles that the port needs, but the chain in use doesn't allow.
+    unfit: Vec<Role>,
+}
+
 pub struct Watcher {
     /// The settings at the start, which stand in for a file that can't be read again.
     first: Access,
@@ -81,7 +91,7 @@ pub struct Watcher {
     is_file: [bool; 2],
     contents: Watched<Contents>,
     doors: Vec<DoorFile>,
-    tls: Vec<(&'static str, TlsFiles, Watched<Read<Pems>>)>,
+    tls: Vec<PortFiles>,
     /// For each file that can't be loaded, the reason and when to report it next.
     failing: BTreeMap<&'static str, (String, u64)>,
 }
@@ -94,6 +104,10 @@ impl Watcher {
         let doors = doors.into_iter().filter(|(_, path)| path.is_file());
         let watched = |door| Watched::new(Ok(access.privileged[door as usize].clone()));
         let tls = tls.into_iter().filter(|(_, files, _)| files.paths().all(|path| path.is_file()));
+        let port = |(name, files, used): (_, TlsFiles, Pems)| {
+            let unfit = files.unfit_roles(&used).into_iter().map(|(role, _)| role).collect();
+            PortFiles { name, files, watched: Watched::new(Ok(used)), unfit }
+        };
         let mut contents = access.read_again([false; 2]);
         if let (Ok(secrets), true) = (&mut contents.0, is_file[0]) {
             // This is how the secret file yields them.
@@ -105,7 +119,7 @@ impl Watcher {
             in_use: access,
             is_file,
             contents: Watched::new(contents),
-            tls: tls.map(|(name, files, used)| (name, files, Watched::new(Ok(used)))).collect(),
+            tls: tls.map(port).collect(),
             failing: BTreeMap::new(),
         }
     }
@@ -113,7 +127,7 @@ impl Watcher {
     /// Return the names of the files that are watched.
     pub fn files(&self) -> impl Iterator<Item = &'static str> + '_ {
         let access = ACCESS_FILES.into_iter().zip(self.is_file).filter_map(|(file, is_file)| is_file.then_some(file));
-        access.chain(self.doors.iter().map(|file| file.door.setting())).chain(self.tls.iter().map(|tls| tls.0))
+        access.chain(self.doors.iter().map(|file| file.door.setting())).chain(self.tls.iter().map(|tls| tls.name))
     }
 
     /// Read the files, and return what the server has to do.
@@ -131,11 +145,11 @@ impl Watcher {
             outcomes.extend(ACCESS_FILES.into_iter().zip(problems));
         }
         outcomes.extend((0..self.doors.len()).filter_map(|at| self.poll_door(at, is_asked, &mut updates)));
-        for (name, files, watched) in &mut self.tls {
+        for PortFiles { name, files, watched, unfit } in &mut self.tls {
             // Whether a certificate is accepted may depend on the time.
             let is_retry = self.failing.get(name).is_some_and(|&(_, due_ns)| due_ns <= now);
             if let Some(found) = watched.look(files.read(), is_asked || is_retry) {
-                let loaded = found.as_ref().map_err(String::clone).and_then(|pems| files.load(pems));
+                let loaded = found.as_ref().map_err(String::clone).and_then(|pems| files.reload(pems, unfit));
                 outcomes.push((name, loaded.map(|tls| updates.push(Update::Tls(name, tls))).err()));
             }
         }

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod doors;
 mod lines;
 pub mod memory;
+pub mod permissions;
 pub mod secrets;
 pub mod sources;
 pub mod status;
@@ -19,7 +20,6 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{channel, Receiver, Sender};
 
 use ticketing_node::dispatcher::{Limits, Secret};
-use ticketing_node::explain;
 use ticketing_node::log::Level;
 use ticketing_table::constants_gen::KEEPALIVE_S_CLUSTER;
 
@@ -29,6 +29,7 @@ use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::cluster::ClusterSettings;
 use self::doors::{Door, Privileged};
 use self::memory::Budget;
+use self::permissions::{unreadable, UNREADABLE};
 use self::sources::{Given, SECRET_VARIABLE};
 use self::status::StatusSettings;
 use self::tls::TlsFiles;
@@ -195,7 +196,10 @@ fn load_access(given: &Given, privileged: Privileged) -> Result<Access, String> 
     if found.secrets.is_empty() {
         return Err(format!("{called} gives keys to secrets, but the server has none; set --secret-file too"));
     }
-    let named = |why| format!("{called} {path:?}: {why}");
+    let named = |why: String| match why.starts_with(UNREADABLE) {
+        true => format!("{called}: {path:?} {why}"),
+        false => format!("{called} {path:?}: {why}"),
+    };
     found.rules = access::read(&path).map_err(named)?;
     let found = found.restricted().map_err(named)?;
     match found.without_rule() {
@@ -210,8 +214,9 @@ fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> R
     match (given.path(setting)?, value.last()) {
         (None, None) => Ok(Vec::new()),
         (Some(_), Some(_)) => Err(format!("{called} and {variable} are both set; use only one of them")),
-        (Some(path), None) => secrets::read(&path)
-            .map_err(|why| format!("{called} must be a file with lines of `name secret` (got {path:?}: {why})")),
+        (Some(path), None) => {
+            secrets::read(&path).map_err(|why| lines::refusal(&called, &path, "lines of `name secret`", &why))
+        }
         (None, Some(b'\r')) => Err(format!(
             "{variable} ends with a carriage return, {never_trimmed}; save the env file with LF line endings \
              instead of CRLF"
@@ -251,12 +256,12 @@ fn data_dir(given: &Given) -> Result<Option<PathBuf>, String> {
     let parent = absolute.parent().unwrap_or(&absolute);
     let (problem, hint) = match path.metadata() {
         Ok(found) if found.is_dir() => return Ok(Some(path)),
-        Ok(_) => ("which is not a directory".into(), None),
+        Ok(_) => ("which is not a directory", None),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            (format!("which can't be read: {}", explain(&error)), None)
+            return Err(format!("{}: {path:?} {}", given.called("data-dir"), unreadable(&path, &error)))
         }
         Err(_) if parent.is_dir() => return Ok(Some(path)),
-        Err(_) => ("whose parent does not exist".into(), parent.symlink_metadata().is_err().then(|| for_shell(parent))),
+        Err(_) => ("whose parent does not exist", parent.symlink_metadata().is_err().then(|| for_shell(parent))),
     };
     let (called, hint) = (given.called("data-dir"), hint.map_or(String::new(), |it| format!("\n  try: mkdir -p {it}")));
     Err(format!(

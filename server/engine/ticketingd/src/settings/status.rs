@@ -25,8 +25,7 @@ impl StatusSettings {
         let read = |path: &PathBuf| {
             let (called, holds) =
                 (given.called("http-token-file"), "one token of 16 to 1,024 printable ASCII characters without spaces");
-            secrets::read_token(path)
-                .map_err(|why| format!("{called} must be a file with {holds} (got {path:?}: {why})"))
+            secrets::read_token(path).map_err(|why| super::lines::refusal(&called, path, holds, &why))
         };
         let is_asked = given.has("http-host") || given.has("http-token-file");
         Ok(StatusSettings {

@@ -18,10 +18,11 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, NamedGroup, ServerConfig};
 
 use self::algorithms::Key;
-use self::certificate::{Certificate, Role};
+use self::certificate::{oid, Certificate, Role, PURPOSES};
 use self::clients::Clients;
 pub use self::peers::explain_peer;
 use self::peers::Dialed;
+use super::permissions::unreadable;
 
 /// The prefix of the settings for connections between nodes.
 pub const PEER: &str = "peer-";
@@ -84,7 +85,8 @@ impl TlsFiles {
 
     pub fn read(&self) -> Result<Pems, String> {
         let read = |part: &str, path: &PathBuf| {
-            std::fs::read(path).map_err(|error| format!("--{}tls-{part}: {path:?} can't be read: {error}", self.prefix))
+            let flag = format!("--{}tls-{part}", self.prefix);
+            std::fs::read(path).map_err(|error| format!("{flag}: {path:?} {}", unreadable(path, &error)))
         };
         Ok(Pems {
             cert: read("cert", &self.cert)?,
@@ -93,7 +95,48 @@ impl TlsFiles {
         })
     }
 
+    /// Return the roles that the port needs, but the chain doesn't allow, each with a message.
+    pub fn unfit_roles(&self, pems: &Pems) -> Vec<(Role, String)> {
+        let (roles, result) = match self.prefix {
+            PEER => (
+                &[Role::Server, Role::Client][..],
+                "so other nodes refuse it; use one with serverAuth and clientAuth, from your own authority if a \
+                 public one doesn't issue both",
+            ),
+            _ => (&[Role::Server][..], "so clients refuse it; use one with serverAuth"),
+        };
+        let chain = pem::certificates(&pems.cert).unwrap_or_default();
+        let problem = |&role: &Role| {
+            let (id, purpose) = role.purpose();
+            let lacks = |it: &Certificate| it.list(PURPOSES).is_some_and(|all| all.into_iter().all(|it| oid(it) != id));
+            let subject = if chain.iter().position(lacks)? == 0 { "a certificate" } else { "an authority" };
+            let problem = format!("has {subject} whose extended key usage lacks {purpose}");
+            Some((role, format!("--{}tls-cert: {:?} {problem}, {result}", self.prefix, self.cert)))
+        };
+        roles.iter().filter_map(problem).collect()
+    }
+
     pub fn load(&self, pems: &Pems) -> Result<Tls, String> {
+        self.reload(pems, &mut vec![Role::Server, Role::Client])
+    }
+
+    /// Like `load`, but refuse a chain that loses a role. `unfit` has the roles that the chain in use lacks
+    /// too, because keeping that chain would only let it expire. It is updated on success.
+    pub fn reload(&self, pems: &Pems, unfit: &mut Vec<Role>) -> Result<Tls, String> {
+        let tls = self.configure(pems)?;
+        let found = self.unfit_roles(pems);
+        if let Some((_, problem)) = found.iter().find(|(role, _)| !unfit.contains(role)) {
+            return Err(problem.clone());
+        }
+        unfit.clear();
+        for (role, problem) in found {
+            unfit.push(role);
+            _ = self.warnings.send(problem);
+        }
+        Ok(tls)
+    }
+
+    fn configure(&self, pems: &Pems) -> Result<Tls, String> {
         let (prefix, cert_path, key_path, is_admin) = (self.prefix, &self.cert, &self.key, self.prefix == "admin-");
         let (own_use, ca_use) = match prefix {
             PEER => ("peer", "peer_ca"),
@@ -101,16 +144,27 @@ impl TlsFiles {
             _ => ("server", "client_ca"),
         };
         let chain = pem::certificates(&pems.cert).map_err(|why| format!("--{prefix}tls-cert: {cert_path:?} {why}"))?;
-        let kind = Key::of(&chain[0]);
-        if !kind.can_sign() {
-            return Err(format!("--{prefix}tls-cert: {cert_path:?} {}", kind.problem()));
-        }
         // rustls deprecates ring for its lack of post-quantum key exchange, but it is small and builds anywhere.
         #[allow(deprecated)]
         let provider = rustls::crypto::ring::default_provider();
-        let key = pem::key(&pems.key).map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why}"))?;
-        let key = algorithms::load_key(&provider, key, &chain[0])
-            .map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why} {cert_path:?}"))?;
+        let key_for = |certificate: &Certificate| {
+            let kind = Key::of(certificate);
+            if !kind.can_sign() {
+                return Err(format!("--{prefix}tls-cert: {cert_path:?} {}", kind.problem()));
+            }
+            let key = pem::key(&pems.key).map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why}"))?;
+            algorithms::load_key(&provider, key, certificate)
+                .map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why} {cert_path:?}"))
+        };
+        let key = key_for(&chain[0]).map_err(|why| match chain.iter().position(|it| key_for(it).is_ok()) {
+            Some(place) => format!(
+                "--{prefix}tls-cert: {cert_path:?} has its certificates in the wrong order, because the key belongs to \
+                 number {} of {}; put that one first, and its authorities after it",
+                place + 1,
+                chain.len()
+            ),
+            None => why,
+        })?;
         let mut expiries = Vec::from_iter(earliest_expiry(own_use, &chain));
         let (mut verifier, mut dialed) = (WebPkiClientVerifier::no_client_auth(), None);
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {

@@ -19,18 +19,18 @@ from typing import NamedTuple
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE, AdminError
 from ticketing_server.cluster import founding, snapshot_file
 from ticketing_server.cluster.replica import Replica
-from ticketing_server.driver.disk.real_directory import RealDirectory
-from ticketing_server.driver.entropy import secret_numbers
+from ticketing_server.driver.disk.opening import lock_directory, open_store
 from ticketing_server.protocol.limits import TOKEN_FLOOR_END
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
 from ticketing_server.raft.messages import Snapshot
 from ticketing_server.raft.state import Restored
 from ticketing_server.settings import hints
+from ticketing_server.settings.permissions import directory_problem, unreadable
 from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import NAME as IDENTITY
 from ticketing_server.storage.stop_files import remove_stop_files
-from ticketing_server.storage.store import Opened, Store
+from ticketing_server.storage.store import Opened
 
 _MS = 1_000_000
 _NEVER = 1 << 63
@@ -149,8 +149,9 @@ def _must_exist(path: Path) -> None:
             DIRECTORY,
         ) from None
     except OSError as error:
+        cause = directory_problem(path, error) or error.strerror
         raise AdminError(
-            f"data directory {str(path)!a} can't be read: {error.strerror}", DIRECTORY
+            f"data directory {str(path)!a} can't be read: {cause}", DIRECTORY
         ) from None
 
 
@@ -216,14 +217,18 @@ def _replay(opened: Opened, path: Path) -> tuple[Snapshot, Replica]:
 
 def _read_backup(path: Path) -> tuple[Snapshot, Replica]:
     try:
-        return snapshot_file.read(path.read_bytes())
+        data = path.read_bytes()
     except OSError as error:
-        raise AdminError(
-            f"--snapshot must be a file from `ticketing-admin snapshot` (got {str(path)!a}:"
-            f" {error.strerror})",
-            USAGE,
-        ) from None
+        raise AdminError(f"--snapshot: {str(path)!a} {unreadable(path, error)}", USAGE) from None
+    try:
+        return snapshot_file.read(data)
     except ValueError as error:
+        if snapshot_file.is_newer(data):
+            raise AdminError(
+                f"--snapshot: {str(path)!a} is from a newer release; restore it with that release,"
+                " or use a backup from before the upgrade",
+                DIRECTORY,
+            ) from None
         raise AdminError(
             f"--snapshot must be a file from `ticketing-admin snapshot` (got {str(path)!a}:"
             f" {error})",
@@ -235,18 +240,18 @@ def _read_backup(path: Path) -> tuple[Snapshot, Replica]:
 def _opened(path: Path) -> Iterator[Opened]:
     """Open and lock a data directory. Errors are raised as AdminError."""
     try:
-        directory = RealDirectory(path)
+        directory = lock_directory(path)
         try:
-            yield Store.open(directory, secret_numbers())
+            yield open_store(directory)
         finally:
             directory.close()
             _keep_owner(path)
     except UnusableDirectory as error:
         raise AdminError(str(error), DIRECTORY) from None
     except OSError as error:
+        cause = directory_problem(path, error) or error.strerror
         raise AdminError(
-            f"data directory {str(path)!a} can't be read or written: {error.strerror}",
-            DISK,
+            f"data directory {str(path)!a} can't be read or written: {cause}", DISK
         ) from None
 
 

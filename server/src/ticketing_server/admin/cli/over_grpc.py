@@ -24,6 +24,7 @@ class OverGrpc:
     def __init__(self, target: Target, pems: Pems | None) -> None:
         """`pems` is None without TLS."""
         self._target = target
+        self._pems = pems
         self._metadata = (bearer(target.secret),) if target.secret else ()
         where = str(target.address)
         if pems is not None:
@@ -43,7 +44,7 @@ class OverGrpc:
         try:
             return call(request, timeout=self._target.timeout_s - spent_s, metadata=self._metadata)
         except grpc.RpcError as error:
-            raise _explain(error, self._target) from None
+            raise _explain(error, self._target, self._pems) from None
 
     def stream(self, name: str, request: bytes) -> Iterator[bytes]:
         """Make a call, and yield its responses as they arrive."""
@@ -52,20 +53,20 @@ class OverGrpc:
         try:
             yield from call(request, timeout=self._target.timeout_s, metadata=self._metadata)
         except grpc.RpcError as error:
-            raise _explain(error, self._target) from None
+            raise _explain(error, self._target, self._pems) from None
 
 
-def _explain(error: grpc.RpcError, target: Target) -> AdminError:
+def _explain(error: grpc.RpcError, target: Target, pems: Pems | None) -> AdminError:
     """Return an error that says why a call failed and what the user can do."""
     code, text = error.code(), error.details() or ""
     if code is grpc.StatusCode.UNAVAILABLE:
-        return _unreachable(target, transport.one_line(text))
+        return _unreachable(target, pems, transport.one_line(text))
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return transport.timed_out(target)
     return transport.refused(target, code.name, text)
 
 
-def _unreachable(target: Target, details: str) -> AdminError:
+def _unreachable(target: Target, pems: Pems | None, details: str) -> AdminError:
     """Return an error that explains why the connection failed.
 
     The message distinguishes an unreachable server from a protocol or TLS mismatch.
@@ -77,6 +78,10 @@ def _unreachable(target: Target, details: str) -> AdminError:
         if isinstance(error, NOT_LISTENING) and _NEVER_CONNECTED not in details:
             return transport.went_away(where)
         return transport.cant_connect(where, error)
+    if pems is not None and (problem := transport.own_certificate_problem(target, pems)):
+        return AdminError(
+            f"no TLS connection to {where}: {problem}; gRPC says: {details}", NO_ANSWER
+        )
     if target.is_tls:
         return AdminError(
             f"no TLS connection to {where}: check that --tls-ca signed the server's certificate,"

@@ -20,6 +20,7 @@ from ticketing_server.settings.as_written import (
     variables,
 )
 from ticketing_server.settings.load import ADMIN_ADDRESS_ENV, ADMIN_SECRET_ENV
+from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import (
     Secret,
     check_admin_secrets,
@@ -142,11 +143,12 @@ def _secret(path: Path | None, env: Mapping[str, str]) -> tuple[str, str]:
                 called += f", which overrides {SECRET_FILE_ENV}"
             return _shown(secrets), called
     except OSError as error:
-        raise AdminError(
-            f"{called} must be a copy of the server's --admin-secret-file (got {str(path)!a}:"
-            f" {error.strerror}){about_quotes(str(path))}",
-            USAGE,
-        ) from None
+        assert path is not None
+        advice = about_quotes(str(path))
+        if not advice and not isinstance(error, PermissionError):
+            advice = "; it must be a copy of the server's --admin-secret-file"
+        problem = f"{called}: {str(path)!a} {unreadable(path, error)}{advice}"
+        raise AdminError(problem, USAGE) from None
     except ValueError as error:
         raise AdminError(f"{called}: {error}", USAGE) from None
     return "", ""

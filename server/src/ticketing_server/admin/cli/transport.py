@@ -12,6 +12,7 @@ from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED, USAGE, AdminError, NotFound
 from ticketing_server.admin.cli.target import Target
 from ticketing_server.driver.log import defused
+from ticketing_server.settings import chains
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.tls import TlsError, read_for_grpc
 
@@ -46,6 +47,19 @@ def read_pems(target: Target) -> Pems:
     return Pems(
         _read("--tls-ca", ca), _read("--tls-key", target.key), _read("--tls-cert", target.cert)
     )
+
+
+def own_certificate_problem(target: Target, pems: Pems) -> str:
+    """Return why no server would accept --tls-cert and --tls-key, or nothing."""
+    if pems.cert is None or pems.key is None:
+        return ""
+    cert, key = repr(str(target.cert)), repr(str(target.key))
+    if problem := chains.wrong_order(pems.cert, pems.key):
+        return f"--tls-cert: {cert} {problem}"
+    if chains.fits(pems.cert, pems.key)[0] is False:
+        return f"--tls-key: {key} does not belong to {cert}"
+    problem = chains.missing_purpose(pems.cert, chains.CLIENT_AUTH)
+    return problem and f"--tls-cert: {cert} {problem}, so servers refuse it"
 
 
 def refused(target: Target, code: str, text: str) -> AdminError:
@@ -104,14 +118,6 @@ def _read(flag: str, path: Path | None) -> bytes | None:
     if path is None:
         return None
     try:
-        data = read_for_grpc(flag, path)
+        return read_for_grpc(flag, path)
     except TlsError as error:
         raise AdminError(str(error), USAGE) from None
-    except OSError as error:
-        raise AdminError(
-            f"{flag} must be a file in PEM format (got {str(path)!a}: {error.strerror})",
-            USAGE,
-        ) from None
-    if b"-----BEGIN" not in data:
-        raise AdminError(f"{flag} must be a file in PEM format (got {str(path)!a})", USAGE)
-    return data

@@ -164,9 +164,9 @@ class AdminTls:
         return {names[use]: end for use, end in self._reloader.expires_unix_s.items()}
 
     @property
-    def warning(self) -> str:
-        """A warning about the TLS files, or nothing."""
-        return self._reloader.warning
+    def warnings(self) -> list[str]:
+        """The warnings about the TLS files."""
+        return self._reloader.warnings
 
     def changed(self) -> bool:
         """Return whether any TLS file has changed since the last load attempt."""

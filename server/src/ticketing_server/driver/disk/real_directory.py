@@ -14,6 +14,7 @@ from threading import Lock, Thread
 from ticketing_server.driver.descriptors import Reserve, explain
 from ticketing_server.driver.disk.nesting import refuse_if_nested
 from ticketing_server.driver.disk.syncing import Pace, sync_all, sync_data
+from ticketing_server.settings.permissions import directory_problem
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.wal import PREFIX
 
@@ -64,9 +65,8 @@ class RealDirectory:
                 _make(Path(path))
             self._fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         except OSError as error:
-            raise UnusableDirectory(
-                f"data directory {self.label} can't be used: {explain(error)}"
-            ) from None
+            cause = directory_problem(Path(path), error) or explain(error)
+            raise UnusableDirectory(f"data directory {self.label} can't be used: {cause}") from None
         if not is_reader:
             try:
                 self._hold(only_check=only_check)

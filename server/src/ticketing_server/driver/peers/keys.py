@@ -37,9 +37,9 @@ class Keyring:
         return {names[use]: end for use, end in found.items()}
 
     @property
-    def warning(self) -> str:
-        """A warning about the TLS files, or nothing."""
-        return self._tls.warning if self._tls is not None else ""
+    def warnings(self) -> list[str]:
+        """The warnings about the TLS files."""
+        return self._tls.warnings if self._tls is not None else []
 
     def replace_secrets(self, secrets: tuple[Secret, ...]) -> None:
         """Put other secrets into `keys`."""

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use ticketing_node::storage::directory::Directory;
 
+pub const LOCK: &str = "lock";
+
 /// A directory that this process has locked, until it is dropped.
 pub struct Locked {
     pub directory: Arc<dyn Directory>,

@@ -18,10 +18,10 @@ use ticketing_node::storage::directory::{Directory, OpenError};
 
 use super::nesting::refuse_if_nested;
 use super::space::Space;
-use super::Locked;
+use super::{Locked, LOCK};
 use crate::driver::threads::Worker;
+use crate::settings::permissions::directory_problem;
 
-const LOCK: &str = "lock";
 /// New files are filled with zeros in pieces of this size, which limits how long that delays a log sync.
 const CHUNK_BYTES: usize = 128 << 10;
 /// Large files are synced in pieces of this size, for the same reason.
@@ -54,8 +54,10 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
     refuse_if_nested(path)?;
     let label = path.display().to_string();
     let folder = make(path).and_then(|()| open_folder(path));
-    let folder = folder
-        .map_err(|error| OpenError::Unusable(format!("data directory {label} can't be used: {}", explain(&error))))?;
+    let folder = folder.map_err(|error| {
+        let cause = directory_problem(path, &error).unwrap_or_else(|| explain(&error));
+        OpenError::Unusable(format!("data directory {label} can't be used: {cause}"))
+    })?;
     let path = std::path::absolute(path)?;
     let mut directory =
         RealDirectory { label, path, folder, lock: None, files: Mutex::default(), freeing: Worker::start("free")? };

@@ -27,7 +27,7 @@ pub const DNS_NAME: u32 = 2;
 pub const IP_ADDRESS: u32 = 7;
 
 /// The side of a connection that presents a certificate.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Role {
     Client,
     Server,

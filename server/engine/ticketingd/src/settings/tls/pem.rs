@@ -41,7 +41,7 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
         found.push(certificate.ok_or_else(|| format!("line {line}: the certificate is damaged"))?);
     }
     if found.is_empty() {
-        return Err("contains no certificate".into());
+        return Err(instead_of("certificate", content));
     }
     Ok(found)
 }
@@ -49,12 +49,36 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
 /// Return a file's first private key.
 pub fn key(content: &[u8]) -> Parsed<PrivateKeyDer<'static>> {
     let block = blocks(content)?.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
-    let block = block.ok_or("contains no private key in PEM format")?;
+    let block = block.ok_or_else(|| instead_of("private key", content))?;
     if block.label.starts_with("ENCRYPTED") || block.body.contains(",ENCRYPTED") {
         return Err("is encrypted".into());
     }
     let Block { line, label, .. } = &block;
     block.decode(label).ok_or_else(|| format!("line {line}: the {label} is damaged, or not PKCS #8, PKCS #1 or SEC 1"))
+}
+
+/// Say what a file is that lacks a certificate or a private key.
+fn instead_of(wanted: &str, content: &[u8]) -> String {
+    let key = ("a private key in DER format", "pkey -inform DER");
+    let (kind, command) = match inside_sequence(content).map(|outer| (outer, inside_sequence(outer))) {
+        Some(([2, 1, 3, ..], _)) if wanted == "certificate" => ("a PKCS #12 (PFX) file", "pkcs12 -nokeys"),
+        Some(([2, 1, 3, ..], _)) => ("a PKCS #12 (PFX) file", "pkcs12 -nocerts -nodes"),
+        Some(([2, 1, 0 | 1, ..], _) | (_, Some([6, ..]))) => key,
+        Some((_, Some([0xA0 | 2, ..]))) => ("a certificate in DER format", "x509 -inform DER"),
+        Some(([6, 9, ..], _)) => ("a PKCS #7 file in DER format", "pkcs7 -inform DER -print_certs"),
+        _ => {
+            let first = blocks(content).into_iter().flatten().next();
+            let only = first.map_or(String::new(), |block| format!(", only a {} block", block.label));
+            return format!("contains no {wanted}{only}");
+        }
+    };
+    format!("is {kind}, not PEM; convert it with: openssl {command} -in FILE -out NEW.pem")
+}
+
+/// Return what follows the header of an ASN.1 sequence. Windows and Java may leave the length open.
+fn inside_sequence(content: &[u8]) -> Option<&[u8]> {
+    let [0x30, length @ ..=0x83, rest @ ..] = content else { return None };
+    rest.get(length.saturating_sub(0x80).into()..)
 }
 
 pub fn has_revocation_list(content: &[u8]) -> bool {

@@ -1,0 +1,132 @@
+"""Explains which file, directory or mount is in the way if the system refuses access."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shlex
+import stat
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from ticketing_server.protocol import formats_gen as formats
+
+# The commands must load on Windows.
+if sys.platform != "win32":
+    import grp
+    import pwd
+
+_NOT_ALLOWED = frozenset((errno.EACCES, errno.EPERM, errno.EROFS))
+"""The errors that missing permissions or a read-only file system cause."""
+_READ_WRITE = os.R_OK | os.W_OK
+
+
+def unreadable(path: Path, error: OSError) -> str:
+    """Return why a file can't be read, as the words that follow its name."""
+    text = f"can't be read: {error.strerror}"
+    if not isinstance(error, PermissionError) or sys.platform == "win32":
+        return text
+    blocking = _closed_parent(path)
+    if blocking is None and os.access(path, os.R_OK):
+        return f"{text} for the user {_user(os.geteuid())}"
+    subject = "the file" if blocking is None else f"the directory {blocking}"
+    return f"{text} {_for_user(subject, blocking or path)}; give that user access to it"
+
+
+def directory_obstacle(path: Path) -> str:
+    """Return what keeps a server from using or creating a data directory, or nothing."""
+    if (closed := _closed_parent(path)) is not None:
+        return _denied(closed, "give that user access to it")
+    if not os.path.isdir(path):
+        parent = Path(os.path.realpath(path)).parent
+        if not os.path.isdir(parent) or os.access(parent, os.W_OK):
+            return ""
+        return _read_only(parent) or _denied(parent, "create the data directory for that user")
+    blocking = next((found for found, mode in _needs(path) if not os.access(found, mode)), None)
+    if blocking is None:
+        return ""
+    user, folder = _user(os.geteuid()), shlex.quote(str(path))
+    flag = "" if blocking == path else "-R "
+    if _owner(blocking) == os.geteuid():
+        advice = f"run: chmod {flag}u+rwX {folder}"
+    else:
+        advice = f"if that is the server's user, then as root, run: chown {flag}{user} {folder}"
+    return _read_only(blocking) or _denied(blocking, advice)
+
+
+def directory_problem(path: Path, error: OSError) -> str:
+    """Return why a call in a data directory has failed, or nothing if access wasn't refused."""
+    if error.errno not in _NOT_ALLOWED:
+        return ""
+    return directory_obstacle(path) or f"{error.strerror} for the user {_user(os.geteuid())}"
+
+
+def _needs(folder: Path) -> list[tuple[Path, int]]:
+    """Return the access that a server needs. It replaces other files instead of changing them."""
+    names: list[str] = []
+    with suppress(OSError):
+        names = sorted(name for name in os.listdir(folder) if os.path.isfile(folder / name))
+    segments = [name for name in names if name.startswith(formats.SEGMENT_PREFIX)]
+    written = ("lock", *segments[-2:])
+    read = (*written, *segments, formats.IDENTITY_FILE, formats.REPLACED_FILE)
+    files = [name for name in names if name in read or name.startswith(formats.SNAPSHOT_PREFIX)]
+    modes = [(folder / name, _READ_WRITE if name in written else os.R_OK) for name in files]
+    return [(folder, _READ_WRITE | os.X_OK), *modes]
+
+
+def _closed_parent(path: Path) -> Path | None:
+    """Return the first directory on the way to `path` that this user may not enter."""
+    parents = (*reversed(path.parents), *reversed(Path(os.path.realpath(path)).parents))
+    return next((up for up in parents if os.path.isdir(up) and not os.access(up, os.X_OK)), None)
+
+
+def _read_only(path: Path) -> str:
+    """Return the message for a path on a read-only mount, or nothing for any other path."""
+
+    def device(path: Path) -> int | None:
+        with suppress(OSError):
+            return path.stat().st_dev if os.statvfs(path).f_flag & os.ST_RDONLY else None
+        return None
+
+    mount = Path(os.path.realpath(path))
+    if (own := device(mount)) is None:
+        return ""
+    while mount.parent != mount and device(mount.parent) == own:
+        mount = mount.parent
+    return (
+        f"{mount} is mounted read-only; mount it for writing, or under systemd, add the data"
+        " directory to ReadWritePaths"
+    )
+
+
+def _denied(path: Path, advice: str) -> str:
+    subject = f"the {'directory' if os.path.isdir(path) else 'file'} {path}"
+    return f"{os.strerror(errno.EACCES)} {_for_user(subject, path)}; {advice}"
+
+
+def _for_user(subject: str, path: Path) -> str:
+    text = f"for the user {_user(os.geteuid())}"
+    with suppress(OSError):
+        found = path.stat()
+        owner, mode = f"{_user(found.st_uid)}:{_group(found.st_gid)}", stat.S_IMODE(found.st_mode)
+        text += f" ({subject} belongs to {owner} and has mode {mode:03o})"
+    return text
+
+
+def _owner(path: Path) -> int | None:
+    with suppress(OSError):
+        return path.stat().st_uid
+    return None
+
+
+def _user(number: int) -> str:
+    with suppress(KeyError):
+        return pwd.getpwuid(number).pw_name
+    return str(number)
+
+
+def _group(number: int) -> str:
+    with suppress(KeyError):
+        return grp.getgrgid(number).gr_name
+    return str(number)
