@@ -90,7 +90,7 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     assert all(node.alive for node in cluster.nodes[1:])
 
 
-@pytest.mark.parametrize("old_program", ["31feb5d3"], indirect=True)
+@pytest.mark.parametrize("old_program", ["31feb5d3", "0985f19c"], indirect=True)
 def test_a_successor_with_two_nodes_stops_a_released_node(
     cluster: ClusterProcesses, tmp_path: Path
 ) -> None:

@@ -20,13 +20,14 @@ from ticketing_spec.formats import codec, log
 from ticketing_spec.formats.codec import Values
 
 FIXTURES = Path(__file__).parents[1] / "released" / "fixtures"
-TABLE_VERSIONS = {"cab426a": 1, "e7edcf54": 2, "31feb5d3": 2}
+WITH_SUCCESSION = ("31feb5d3", "0985f19c", "0985f19c-ticketingd")
+TABLE_VERSIONS = {"cab426a": 1, "e7edcf54": 2} | dict.fromkeys(WITH_SUCCESSION, 2)
 CLUSTER = ("./0", "./1", "./2")
 DIRECTORIES = [
     *((commit, "durable", ".") for commit in TABLE_VERSIONS),
     *((commit, "cluster", folder) for commit in TABLE_VERSIONS for folder in CLUSTER),
-    *(("31feb5d3", "paused", folder) for folder in CLUSTER),
-    ("31feb5d3", "recovered", "./0"),
+    *((commit, "paused", folder) for commit in WITH_SUCCESSION for folder in CLUSTER),
+    *((commit, "recovered", "./0") for commit in WITH_SUCCESSION),
 ]
 SPEC = load_spec()
 

@@ -27,11 +27,14 @@ from ticketing_server.testing import (
     start_together,
 )
 from write_fixtures import (
+    BY_TICKETINGD,
     FIXTURES,
     PAUSE_S,
     SECRETS,
     SETTINGS,
+    STOP_FILES,
     WITHOUT_SHARING,
+    WITHOUT_STOP_FILES,
     WITHOUT_SUCCESSION,
     access_settings,
     contents,
@@ -40,13 +43,16 @@ from write_fixtures import (
 
 from tools.released import COMMITS
 
+WRITERS = (*COMMITS, *BY_TICKETINGD)
+"""The folders of fixtures. The tests treat each like a commit."""
 EXPECTED = {
-    commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in COMMITS
+    commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
 }
-WITH_SUCCESSION = [commit for commit in COMMITS if commit not in WITHOUT_SUCCESSION]
+WITH_SUCCESSION = [commit for commit in WRITERS if commit not in WITHOUT_SUCCESSION]
+WITH_STOP_FILES = [commit for commit in WRITERS if commit not in WITHOUT_STOP_FILES]
 
 
-@pytest.fixture(params=COMMITS)
+@pytest.fixture(params=WRITERS)
 def commit(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -140,6 +146,28 @@ def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
         assert PAUSE_S / 2 < paused["left_s"] <= PAUSE_S
 
 
+@pytest.mark.parametrize("commit", WITH_STOP_FILES)
+def test_stopped_nodes_stay_stopped_until_they_are_recovered(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "stopped", tmp_path, 3)
+    causes = ("was copied", "was replaced", "gave way")
+    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+        for slot, node in enumerate(cluster.nodes):
+            folder = tmp_path / str(slot)
+            assert (folder / STOP_FILES[slot]).exists()
+            node.begin()
+            assert (node.wait(), causes[slot] in node.log) == (4, True)
+            assert admin(["recover", f"--data-dir={folder}", "--restart-grace=0", "--yes"]) == 0
+            node.start()
+            with ticketing.sync.connect(
+                node.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
+            ) as client:
+                assert client.try_acquire("注文/42") is None
+                assert client.try_acquire("a new key") is not None
+            node.kill()
+
+
 def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
     words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(tmp_path)]
     assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
@@ -197,6 +225,7 @@ def test_everything_is_still_there_after_the_rise_and_a_restart(
         expect(commit, name, url(), leader)
 
 
+@pytest.mark.parametrize("commit", COMMITS)
 def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
     found = released_names.collect()
     released = EXPECTED[commit]["names"]

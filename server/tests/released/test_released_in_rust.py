@@ -25,14 +25,16 @@ from ticketing_server.storage.replaced import read_replaced
 from ticketing_server.storage.store import DEFAULT_SIZES
 from ticketing_sim.table_view import view
 from ticketing_sim.twin_store import Copy, compare_openings
+from write_fixtures import BY_TICKETINGD
 
 from tools.released import COMMITS
 
 FIXTURES = Path(__file__).with_name("fixtures")
+WRITERS = (*COMMITS, *BY_TICKETINGD)
 EXPECTED = {
-    commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in COMMITS
+    commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
 }
-STORED = [(commit, name) for commit in COMMITS for name in EXPECTED[commit] if name != "names"]
+STORED = [(commit, name) for commit in WRITERS for name in EXPECTED[commit] if name != "names"]
 TURNS_MAX = 300
 
 

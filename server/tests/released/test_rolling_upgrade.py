@@ -27,7 +27,7 @@ from tools import released
 from tools.daemon_build import daemon
 
 LEASE_S = 3_600
-PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5}
+PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5, "0985f19c": 5}
 OLD, NATIVE, PYTHON = "released", "ticketingd", "python"
 
 

@@ -4,27 +4,30 @@ Run it with the code of the release, not with the current code:
 
     PYTHONPATH=RELEASE/server/src:RELEASE/clients/python/src python write_fixtures.py COMMIT
 
-Each released commit has a folder. Never regenerate one to make a test pass.
+Each released commit has a folder. If the release's `ticketingd` has a data directory, run the
+command again with that program's path after COMMIT, which writes the folder `COMMIT-ticketingd`.
+Never regenerate a folder to make a test pass.
 """
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import shutil
-import subprocess
 import sys
 import tarfile
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
+from contextlib import closing, redirect_stdout, suppress
 from pathlib import Path
 from typing import Any
 
 import released_names
 import ticketing.sync
+from ticketing_server.admin.cli.command import main as run_admin
 from ticketing_server.testing import ClusterProcesses, ServerProcess
 
 FIXTURES = Path(__file__).with_name("fixtures")
@@ -34,6 +37,11 @@ WITHOUT_SHARING = "cab426a"
 """The release that has neither shared tickets nor restricted secrets."""
 WITHOUT_SUCCESSION = (WITHOUT_SHARING, "e7edcf54")
 """The releases that neither record a recovery in `replaced` nor found a cluster with a pause."""
+WITHOUT_STOP_FILES = (*WITHOUT_SUCCESSION, "31feb5d3")
+STOP_FILES = ("stopped-copied", "stopped-replaced", "stopped-gave-way")
+"""The file that each slot's directory has in `stopped.tar.gz`."""
+BY_TICKETINGD = ("0985f19c-ticketingd",)
+"""The folders that a release's `ticketingd` wrote. They have no names."""
 PAUSE_S = 6 * 3_600
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
 
@@ -57,8 +65,9 @@ def secret_of(commit: str) -> str:
 def admin(server: ServerProcess, *words: str) -> Any:
     """Run `ticketing-admin` against a server, and return its JSON output."""
     (address,) = server.values("admin-listen")
-    command = [sys.executable, "-m", "ticketing_server.admin", "--address", address, "--json"]
-    return json.loads(subprocess.run([*command, *words], check=True, capture_output=True).stdout)
+    with redirect_stdout(io.StringIO()) as output:
+        assert run_admin(["--address", address, "--json", *words]) == 0
+    return json.loads(output.getvalue())
 
 
 def contents(server: ServerProcess, commit: str) -> dict[str, Any]:
@@ -134,11 +143,16 @@ def fill(commit: str, url: str, nodes: Sequence[ServerProcess], backup: Path) ->
     return {"stored": stored, "backup": in_backup}
 
 
+def recover_now(path: Path) -> None:
+    """Recover a node's directory without a pause."""
+    words = ["recover", "--data-dir", str(path), "--restart-grace", "0", "--yes"]
+    assert run_admin(words) == 0
+
+
 def recover(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> dict[str, Any]:
     """Recover a copy of slot 0 of the cluster in `old`, and let it grant a key."""
     shutil.copytree(old / "0", folder / "0")
-    words = ["recover", "--data-dir", str(folder / "0"), "--restart-grace", "0", "--yes"]
-    subprocess.run([sys.executable, "-m", "ticketing_server.admin", *words], check=True)
+    recover_now(folder / "0")
     with closing(ClusterProcesses(folder, **settings)) as cluster:
         node = cluster.nodes[0]
         node.start()
@@ -164,6 +178,39 @@ def pause(commit: str, folder: Path, settings: dict[str, Any]) -> dict[str, Any]
     return stored
 
 
+def stop(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> None:
+    """Make each node of the cluster in `old` stop for good, for the reasons in `STOP_FILES`."""
+    (secret := old.with_name("cluster-secret")).write_text(SECRETS["all"][::-1])
+    settings = settings | {"cluster_secret_file": str(secret)}
+    for slot, name in enumerate(STOP_FILES):
+        work = shutil.copytree(old, old.with_name(name))
+        with closing(ClusterProcesses(work, **settings)) as cluster:
+            if name == "stopped-copied":
+                run_beside_copy(cluster, shutil.copytree(old / "0", work / "copy"), settings)
+            else:
+                recover_now(work / "2")
+                successor = cluster.nodes[2]
+                successor.start()
+                if name == "stopped-replaced":
+                    client = ticketing.sync.connect(successor.url, secret=secret_of(commit))
+                    client.acquire("after the recovery").release()
+                cluster.nodes[1].begin()
+            assert cluster.nodes[slot].wait() == 4
+        assert (work / str(slot) / name).exists()
+        shutil.copytree(work / str(slot), folder / str(slot))
+
+
+def run_beside_copy(cluster: ClusterProcesses, copy: Path, settings: dict[str, Any]) -> None:
+    """Start a cluster, and then a second process for slot 0."""
+    cluster.start()
+    cluster.leader(unanimous=True)
+    nodes = (f"{node.values('peer')[0]}/{node.values('listen')[0]}" for node in cluster.nodes)
+    place = {"cluster": ",".join(nodes), "slot": "0", "peer_listen": "127.0.0.1:0"}
+    with closing(ServerProcess(data_dir=str(copy), **place, **settings)) as second:
+        second.begin()
+        assert second.wait() == 4
+
+
 def pack(folder: Path, into: Path) -> None:
     """Archive a folder, because Git keeps neither permissions nor sparse files."""
 
@@ -175,12 +222,17 @@ def pack(folder: Path, into: Path) -> None:
         archive.add(folder, ".", filter=anonymous)
 
 
-def main(commit: str, work: Path) -> None:
+def main(work: Path, commit: str, program: str = "") -> None:
     """Write a release's fixtures, using `work` for the servers' directories."""
-    fixtures = FIXTURES / commit
+    fixtures = FIXTURES / (f"{commit}-ticketingd" if program else commit)
     fixtures.mkdir()
     settings = SETTINGS | access_settings(commit, work)
-    expected: dict[str, Any] = {"names": released_names.collect()}
+    expected: dict[str, Any] = {}
+    if program:
+        ServerProcess.command = staticmethod(lambda: [program])
+        del settings["engine"]
+    else:
+        expected["names"] = released_names.collect()
     with ServerProcess(data_dir=str(work / "durable"), **settings) as server:
         expected["durable"] = fill(commit, server.url, [server], work / "unused")["stored"]
     pack(work / "durable", fixtures)
@@ -201,11 +253,14 @@ def main(commit: str, work: Path) -> None:
         expected["paused"] = pause(commit, work / "paused", settings)
         pack(work / "recovered", fixtures)
         pack(work / "paused", fixtures)
+    if commit not in WITHOUT_STOP_FILES:
+        stop(commit, work / "cluster", work / "stopped", settings)
+        pack(work / "stopped", fixtures)
     (fixtures / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
-        main(sys.argv[1], Path(scratch))
+        main(Path(scratch), *sys.argv[1:])
     # The clients would otherwise try to give their tickets back to the killed servers.
     os._exit(0)
