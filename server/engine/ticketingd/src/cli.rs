@@ -12,7 +12,7 @@ use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
 use crate::banner::{announce, joined};
 use crate::driver::core::Core;
-use crate::driver::signals::Signals;
+use crate::driver::signals::{self, Signals};
 use crate::driver::{memory, open_node, shortage, system, threads, Server};
 use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
@@ -98,22 +98,23 @@ enum Action {
 }
 
 pub fn main() -> ExitCode {
+    signals::catch_reload();
     // A server whose state may be half changed could grant a key twice, so any panic stops it.
     std::panic::set_hook(Box::new(|panic| {
-        _ = writeln!(io::stderr(), "ticketingd: this is a bug, please report it:\n{panic}");
+        threads::end_log(format!("ticketingd: this is a bug, please report it:\n{panic}\n"));
         std::process::exit(1);
     }));
     let (code, text) = match run() {
-        Ok(()) => return ExitCode::SUCCESS,
+        Ok(()) => (0, String::new()),
         Err(Failure::Other(text)) => (1, text),
         Err(Failure::Settings(text)) => (2, text),
         Err(Failure::Bind(text)) => (3, text),
         Err(Failure::DataDir(text)) => (EXIT_DATA_DIR, text),
         Err(Failure::Disk(text)) => (EXIT_DISK, text),
         Err(Failure::Shortage(text)) => (EXIT_SHORTAGE, text),
-        Err(Failure::Logged(code)) => return ExitCode::from(code),
+        Err(Failure::Logged(code)) => (code, String::new()),
     };
-    _ = writeln!(io::stderr(), "ticketingd: {text}");
+    threads::end_log(if text.is_empty() { text } else { format!("ticketingd: {text}\n") });
     ExitCode::from(code)
 }
 
@@ -153,8 +154,7 @@ fn start(given: &Given, action: Action) -> Result<(), Failure> {
         return print(&settings_text(given, &settings));
     }
     memory::use_one_heap();
-    let (write, flush) = threads::start_log()?;
-    let mut log = Log::new(write, SystemTime::now, settings.logs_json, settings.log_level);
+    let mut log = Log::new(threads::start_log()?, SystemTime::now, settings.logs_json, settings.log_level);
     for warning in settings.warnings(given).into_iter().chain(system::raise_file_limit(&settings.limits)) {
         log.always(Level::Warning, "settings", &warning, Vec::new());
     }
@@ -169,13 +169,11 @@ fn start(given: &Given, action: Action) -> Result<(), Failure> {
         ];
         log.always(Level::Info, "memory_limits", "", fields.map(|(name, value)| (name, Value::plain(value))).into());
     }
-    let result = match (&settings.data_dir, action) {
+    match (&settings.data_dir, action) {
         (_, Action::Check) => check(&settings, log),
         (Some(path), _) => serve(|| Server::on_disk(&settings, path, log), &settings),
         (None, _) => serve(|| Server::in_memory(&settings, log), &settings),
-    };
-    flush();
-    result
+    }
 }
 
 fn check(settings: &Settings, mut log: Log) -> Result<(), Failure> {

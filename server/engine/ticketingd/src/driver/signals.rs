@@ -1,9 +1,9 @@
 //! Notes the signals that ask the server to stop or to reload its files.
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::mpsc::{channel, RecvTimeoutError::Timeout};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -14,14 +14,22 @@ use super::threads;
 const START_AFTER_SIGNAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+static RELOAD: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Catch SIGHUP, which ends the process until this is called.
+pub fn catch_reload() {
+    // Only a signal that can't be caught is refused.
+    #[cfg(unix)]
+    let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, RELOAD.clone());
+}
+
 #[derive(Default)]
 pub struct Signals {
     stop: Arc<AtomicBool>,
-    reload: Arc<AtomicBool>,
 }
 
 impl Signals {
-    /// Catch the signals, and call `start`. If it hangs although the server is told to stop, end the process,
+    /// Catch the signals to stop, and call `start`. If it hangs although the server is told to stop, end the process,
     /// because the look-up of an address to listen on can't be cancelled.
     pub fn catch_during<T>(start: impl FnOnce() -> T) -> io::Result<(Signals, T)> {
         let signals = Signals::default();
@@ -30,13 +38,11 @@ impl Signals {
             signal_hook::flag::register_conditional_default(signal, signals.stop.clone())?;
             signal_hook::flag::register(signal, signals.stop.clone())?;
         }
-        #[cfg(unix)]
-        signal_hook::flag::register(signal_hook::consts::SIGHUP, signals.reload.clone())?;
         let ((is_starting, started), stop) = (channel::<()>(), signals.stop.clone());
         let watchdog = threads::start("start", move || {
             while !stop.load(SeqCst) && started.recv_timeout(POLL_INTERVAL) == Err(Timeout) {}
             if started.recv_timeout(START_AFTER_SIGNAL) == Err(Timeout) {
-                _ = writeln!(io::stderr(), "ticketingd: stopped before it could listen; DNS or the disk may be slow");
+                threads::end_log("ticketingd: stopped before it could listen; DNS or the disk may be slow\n".into());
                 std::process::exit(0);
             }
         })?;
@@ -52,6 +58,6 @@ impl Signals {
 
     /// Return whether a reload was asked for since the last call.
     pub fn take_reload(&self) -> bool {
-        self.reload.swap(false, SeqCst)
+        RELOAD.swap(false, SeqCst)
     }
 }

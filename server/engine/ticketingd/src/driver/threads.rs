@@ -5,10 +5,10 @@
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::{channel, sync_channel, Receiver, RecvTimeoutError, Sender};
-use std::sync::Arc;
+use std::sync::mpsc::{channel, sync_channel, Receiver, RecvTimeoutError, Sender, SyncSender};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::Waker;
 
@@ -21,6 +21,11 @@ const STACK_BYTES: usize = 512 << 10;
 const QUEUED_LINES_MAX: usize = 4096;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A line for the log, and a sender that is dropped once it is written.
+type Line = (String, Option<Sender<()>>);
+
+static LOG: OnceLock<SyncSender<Line>> = OnceLock::new();
 
 /// Only call this while the server starts.
 pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
@@ -70,32 +75,44 @@ impl<T> Task<T> {
     }
 }
 
-/// Start the thread that writes to standard error. Return a function that queues a line or drops it,
-/// and one that waits for the queued lines after the first function has been dropped.
-pub fn start_log() -> io::Result<(impl FnMut(String), impl FnOnce())> {
-    let (lines, queued) = sync_channel::<String>(QUEUED_LINES_MAX);
-    let (finished, has_finished) = channel();
+/// Start the thread that writes to standard error. Return a function that queues a line or drops it.
+pub fn start_log() -> io::Result<impl FnMut(String)> {
+    let (lines, queued) = sync_channel::<Line>(QUEUED_LINES_MAX);
     let dropped = Arc::new(AtomicU64::new(0));
     let counter = dropped.clone();
     start("log", move || {
         let mut reported = 0;
-        for mut line in queued {
+        for (mut line, _done) in queued {
             if dropped.load(Relaxed) != reported {
                 reported = dropped.load(Relaxed);
                 line += &format!("log lines dropped so far: {reported}\n");
             }
-            if std::io::stderr().write_all(line.as_bytes()).is_err() {
+            if io::stderr().write_all(line.as_bytes()).is_err() {
                 dropped.fetch_add(1, Relaxed);
             }
         }
-        _ = finished.send(());
     })?;
-    let write = move |line| {
-        if lines.try_send(line).is_err() {
+    _ = LOG.set(lines.clone());
+    Ok(move |line| {
+        if lines.try_send((line, None)).is_err() {
             counter.fetch_add(1, Relaxed);
         }
+    })
+}
+
+/// Write the queued lines and then `text` to standard error, before the process exits. If nobody reads them,
+/// give up after a moment.
+pub fn end_log(text: String) {
+    let Some(lines) = LOG.get() else {
+        _ = io::stderr().write_all(text.as_bytes());
+        return;
     };
-    Ok((write, move || _ = has_finished.recv_timeout(FLUSH_TIMEOUT)))
+    let (until, (done, is_done)) = (Instant::now() + FLUSH_TIMEOUT, channel());
+    while lines.try_send((text.clone(), Some(done.clone()))).is_err() && Instant::now() < until {
+        std::thread::sleep(FLUSH_TIMEOUT / 100);
+    }
+    drop(done);
+    _ = is_done.recv_timeout(until.saturating_duration_since(Instant::now()));
 }
 
 /// Start the thread that watches the files. A message to the returned sender reloads them at once.
