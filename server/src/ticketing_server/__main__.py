@@ -1,8 +1,18 @@
-"""Runs `ticketing-server` as `python -m ticketing_server`."""
+"""The entry point of `ticketing-server`, and of `python -m ticketing_server`."""
 
+import signal
 import sys
 
-from ticketing_server.cli import main
+
+def main() -> int:
+    """Run the command and return its exit code."""
+    # Loading the server takes a while, and SIGHUP would end the process meanwhile.
+    if sys.platform != "win32":
+        signal.signal(signal.SIGHUP, lambda *_: None)
+    from ticketing_server import cli
+
+    return cli.main()
+
 
 if __name__ == "__main__":
     sys.exit(main())

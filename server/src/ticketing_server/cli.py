@@ -1,8 +1,8 @@
 """The `ticketing-server` command, which runs the server until a signal stops it.
 
 The exit code is 0 after a graceful shutdown, 1 after an internal error, 2 if a setting is invalid,
-3 if the server can't listen on an address, 4 if the data directory can't be used, and 5 after a
-disk error.
+3 if the server can't listen on an address, 4 if the data directory can't be used, 5 after a
+disk error, and 6 if there are too few threads or file descriptors to start.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import os
 import signal
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
@@ -73,27 +73,41 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     if settings.memory is not None and memory_caps.of_process():
         service.save_address_space()
-    writer = LineWriter()
+    try:
+        writer = LineWriter()
+    except RuntimeError as error:
+        return _refuse(error)
     log = EventLog(writer.write, style=settings.log_format, level=settings.log_level)
+    code, text = service.blame_shortage(*_serve(given, settings, make_loop, log, arguments.check))
+    if text:
+        writer.write(f"ticketing-server: {text}\n")
+    if not writer.close():
+        # Nobody reads the log, and a normal exit would wait until it can flush standard error.
+        os._exit(code)
+    return code
+
+
+def _serve(
+    given: Given,
+    settings: Settings,
+    make_loop: Callable[[], asyncio.AbstractEventLoop] | None,
+    log: EventLog,
+    only_check: bool,
+) -> tuple[int, str]:
+    """Run the server. Return the exit code, and its reason unless the log has that already."""
     try:
         with asyncio.Runner(loop_factory=make_loop) as runner:
-            return runner.run(_run(settings, log, only_check=arguments.check))
+            return runner.run(_run(settings, log, only_check=only_check)), ""
     except (SettingsError, TlsError) as error:
-        return _refuse(error)
+        return EXIT_SETTINGS, str(error)
     except BindError as error:
-        _say(f"ticketing-server: {error}{_other_port(given, settings, error)}")
-        return EXIT_BIND
+        return EXIT_BIND, f"{error}{_other_port(given, settings, error)}"
     except (UnusableDirectory, DiskError) as error:
-        _say(f"ticketing-server: {error}")
-        return EXIT_DATA_DIR if isinstance(error, UnusableDirectory) else EXIT_DISK
+        return EXIT_DATA_DIR if isinstance(error, UnusableDirectory) else EXIT_DISK, str(error)
     except OSError as error:
-        _say(f"ticketing-server: the operating system reports an error: {error}")
-        return EXIT_BUG
+        return EXIT_BUG, f"the operating system reports an error: {error}"
     except Exception:
-        _say(f"ticketing-server: this is a bug, please report it:\n{traceback.format_exc()}")
-        return EXIT_BUG
-    finally:
-        writer.close()
+        return EXIT_BUG, f"this is a bug, please report it:\n{traceback.format_exc()}"
 
 
 def _print_secret() -> int:
@@ -135,8 +149,9 @@ def _open_standard_streams() -> None:
 
 
 def _refuse(error: Exception) -> int:
-    _say(f"ticketing-server: {error}")
-    return EXIT_SETTINGS
+    code, text = service.blame_shortage(EXIT_SETTINGS, str(error))
+    _say(f"ticketing-server: {text}")
+    return code
 
 
 def _say(text: str) -> None:
@@ -186,7 +201,7 @@ def _parser() -> argparse.ArgumentParser:
         epilog="Each setting is also an environment variable: --max-lease is TICKETING_MAX_LEASE."
         " If a setting accepts several values, separate them with commas or repeat the flag."
         " Exit codes: 0 graceful shutdown, 1 bug, 2 wrong settings, 3 can't listen, 4 unusable data"
-        " directory, 5 disk error.",
+        " directory, 5 disk error, 6 too few threads or file descriptors to start.",
         allow_abbrev=False,
     )
     parser.add_argument("--version", action="version", version=__version__)

@@ -14,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
+from ticketing_server.driver.threads import in_thread
 from ticketing_server.settings import access
 from ticketing_server.settings.access import Rule
 from ticketing_server.settings.permissions import unreadable
@@ -111,7 +112,7 @@ class SecretFile(Generic[_Value]):
         """
         if not self._is_file:
             return
-        found = await asyncio.to_thread(self._look)
+        found = await in_thread("watch", self._look)
         if found == self._polled and found != self._handled:
             self._handle(found)
         self._polled = found
@@ -292,5 +293,5 @@ class CertificateFiles:
 
     async def poll(self) -> None:
         """Load the files if they have changed."""
-        if await asyncio.to_thread(self._changed):
+        if await in_thread("watch", self._changed):
             self.reload()

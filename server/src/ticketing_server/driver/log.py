@@ -206,13 +206,14 @@ class LineWriter:
         except queue.Full:
             self.dropped += 1
 
-    def close(self, timeout_s: float = 2.0) -> None:
-        """Flush the remaining lines and stop the thread, waiting at most `timeout_s`."""
+    def close(self, timeout_s: float = 2.0) -> bool:
+        """Flush the remaining lines and stop the thread. Return False after `timeout_s`."""
         try:
             self._lines.put(None, timeout=timeout_s)
         except queue.Full:
-            return
+            return False
         self._thread.join(timeout_s)
+        return not self._thread.is_alive()
 
     def _run(self) -> None:
         reported = 0

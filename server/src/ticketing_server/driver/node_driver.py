@@ -34,6 +34,7 @@ from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK
 from ticketing_server.driver.snapshot_waiters import SnapshotWaiters
+from ticketing_server.driver.threads import in_thread, try_start
 from ticketing_server.peers.frames import PeerMessage
 from ticketing_server.peers.handshake import Hello
 from ticketing_server.peers.messages import Found, PeerHello
@@ -199,9 +200,9 @@ class ClusterDriver:
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(closed.set)
 
-        # Use a daemon thread, so that a hung disk can't stop the process from exiting. The event
-        # loop's thread pool is unsuitable, because Python waits for its threads at exit.
-        threading.Thread(target=close, name="closing", daemon=True).start()
+        # Use a daemon thread, so that a hung disk can't stop the process from exiting.
+        if try_start("closing", close) is None:
+            close()
         try:
             await asyncio.wait_for(closed.wait(), CLOSE_S)
         except TimeoutError:
@@ -351,7 +352,8 @@ class ClusterDriver:
     async def _read_and_take(self, message: InstallSnapshot, file: bytes) -> None:
         """Read a large snapshot on another thread, so that this node can still send heartbeats."""
         read = None
-        reading = self._loop.run_in_executor(None, snapshot_file.read, file, type(self.node.table))
+        decode = partial(snapshot_file.read, file, type(self.node.table))
+        reading = self._loop.create_task(in_thread("decode", decode))
         while not reading.done():
             self.node.receiving(message.sender)
             await asyncio.wait([reading], timeout=_READING_S)
@@ -458,7 +460,7 @@ class ClusterDriver:
         if (file := self._interpreter.file_of(snapshot)) is not None:
             return file
         try:
-            return await asyncio.to_thread(self._store.read_snapshot, snapshot.index)
+            return await in_thread("read", partial(self._store.read_snapshot, snapshot.index))
         except BadSnapshot as error:
             self._begin_turn()
             self.node.snapshot_damaged(snapshot.index, str(error))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import gc
 import os
 import socket
@@ -12,16 +13,30 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 
+from ticketing_server.driver.threads import NO_THREAD, REFUSED
 from ticketing_server.protocol.limits import Limits
 
 # The commands must load on Windows, to say that they don't run there.
 if sys.platform != "win32":
     import resource
 
-EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK = 1, 4, 5
+EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK, EXIT_SHORTAGE = 1, 4, 5, 6
 _FILES_BESIDE_CONNECTIONS = 256
 _M_ARENA_MAX = -8
 _STACK_BYTES = 2 * 1024 * 1024
+
+
+def blame_shortage(code: int, text: str) -> tuple[int, str]:
+    """Return the exit code and message of a failed start, or others if a shortage caused it.
+
+    A supervisor may then try again. The settings, the listeners and the data directory each report
+    their failures as text, which includes the system's reason.
+    """
+    if REFUSED in text:
+        return EXIT_SHORTAGE, NO_THREAD
+    if any(os.strerror(number) in text for number in (errno.EMFILE, errno.ENFILE)):
+        return EXIT_SHORTAGE, f"there are too few file descriptors to start: {text}"
+    return code, text
 
 
 def files_needed(limits: Limits) -> int:

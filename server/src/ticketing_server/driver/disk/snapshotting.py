@@ -12,11 +12,13 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.environment import clean_environment
+from ticketing_server.driver.threads import NO_THREAD, try_in_thread
 from ticketing_server.storage.directory import Directory, UnusableDirectory
 from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.wal import read_log
@@ -49,7 +51,11 @@ async def make_snapshot(
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
         env=clean_environment(),
     )  # fmt: skip
-    result = asyncio.get_running_loop().run_in_executor(None, _read_result, child)
+    result = try_in_thread("replay", partial(_read_result, child))
+    if result is None:
+        with child:
+            child.kill()
+        raise SnapshotFailed(NO_THREAD)
     try:
         return await asyncio.shield(result)
     except asyncio.CancelledError:

@@ -14,6 +14,7 @@ from threading import Lock, Thread
 from typing import NamedTuple
 
 from ticketing_server.driver.descriptors import is_out_of_descriptors
+from ticketing_server.driver.threads import try_start
 from ticketing_server.raft.messages import Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import Succession
@@ -123,7 +124,8 @@ class Writer:
                 _Call(lambda: self._mark(mark, drop_below), done and partial(done, None))
             )
 
-        self._start("snapshot", stage)
+        if self._start("snapshot", stage) is None:
+            self._jobs.put(_Call(stage, None))
 
     def note_cluster(self, cluster_id: bytes, done: Callable[[], None] | None = None) -> None:
         """Store the id of a cluster that this node has contacted. `done` is called when the id is
@@ -163,15 +165,12 @@ class Writer:
         for thread in self._other_threads:
             thread.join()
 
-    def _start(self, name: str, task: Callable[[], None]) -> Thread:
-        """Run a function on a new thread. `close` waits for the thread to finish."""
-        thread = Thread(target=task, name=name, daemon=True)
+    def _start(self, name: str, task: Callable[[], None]) -> Thread | None:
+        """Run a function on a new thread, if the system allows one. `close` waits for it."""
         with self._other_threads_lock:
-            thread.start()
-            self._other_threads = [
-                *(other for other in self._other_threads if other.is_alive()),
-                thread,
-            ]
+            if (thread := try_start(name, task)) is not None:
+                running = [other for other in self._other_threads if other.is_alive()]
+                self._other_threads = [*running, thread]
         return thread
 
     # On the writer's thread
@@ -266,7 +265,10 @@ class Writer:
             # segment.
             self._jobs.put(_IDLE)
 
-        return self._start("segment", run).join
+        if (thread := self._start("segment", run)) is not None:
+            return thread.join
+        run()
+        return _nothing
 
     def _call_back(self, event: Callable[..., None], *arguments: object) -> None:
         # `call_soon` fails if the event loop is closed, in which case the callback is no longer

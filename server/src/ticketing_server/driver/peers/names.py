@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import threading
 from collections.abc import Callable
 from contextlib import suppress
 
 from ticketing_server.driver.descriptors import explain
+from ticketing_server.driver.threads import NO_THREAD, try_start
 from ticketing_server.settings.addresses import Address
 
 FRESH_S = 0.25
@@ -89,12 +89,9 @@ class PeerName:
             with suppress(RuntimeError):  # The event loop may have been closed.
                 loop.call_soon_threadsafe(end, answer)
 
-        # A look-up can't be cancelled. In the loop's executor, it would delay the process's exit,
-        # and could occupy the threads that snapshots need.
-        try:
-            threading.Thread(target=work, name="dns", daemon=True).start()
-        except RuntimeError as error:
-            end(str(error))
+        # A look-up can't be cancelled, so it needs a daemon thread, which doesn't delay the exit.
+        if try_start("dns", work) is None:
+            end(NO_THREAD)
         return ended
 
     def _warn_once(self, text: str) -> None:

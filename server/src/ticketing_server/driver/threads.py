@@ -1,0 +1,46 @@
+"""Starts threads for what may block, and does without them at a limit on processes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+from threading import Thread
+from typing import TypeVar
+
+NO_THREAD = (
+    "no thread can be started: raise TasksMax (ulimit -u), or the container's limit on processes"
+)
+REFUSED = "can't start new thread"
+"""The text of Python's RuntimeError."""
+_Result = TypeVar("_Result")
+
+
+def try_start(name: str, work: Callable[[], object], *, daemon: bool = True) -> Thread | None:
+    """Start a thread. Return None if the system refuses it."""
+    thread = Thread(target=work, name=name, daemon=daemon)
+    try:
+        thread.start()
+    except RuntimeError:
+        return None
+    return thread
+
+
+def try_in_thread(name: str, work: Callable[[], _Result]) -> asyncio.Future[_Result] | None:
+    """Call a function on a new thread. Return None if the system refuses the thread."""
+    result: Future[_Result] = Future()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except BaseException as error:
+            result.set_exception(error)
+
+    return None if try_start(name, run, daemon=False) is None else asyncio.wrap_future(result)
+
+
+async def in_thread(name: str, work: Callable[[], _Result]) -> _Result:
+    """Call a function on a new thread, or on the event loop if the system refuses the thread."""
+    result = try_in_thread(name, work)
+    return work() if result is None else await result
