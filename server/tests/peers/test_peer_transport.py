@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from patience import WAIT_S
-from ticketing_server.driver.peers import connection, transport
+from ticketing_server.driver.peers import accepting, connection, transport
 from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.peers.frames import PeerMessage
@@ -390,7 +390,7 @@ def test_strangers_on_the_port_are_closed_and_bother_nobody() -> None:
 def test_who_holds_connections_without_a_proof_does_not_shut_peers_out(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(transport, "HANDSHAKES_MAX", 4)
+    monkeypatch.setattr(accepting, "HANDSHAKES_MAX", 4)
 
     async def test() -> None:
         async with nodes() as (one, two):

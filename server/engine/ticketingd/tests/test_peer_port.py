@@ -13,7 +13,7 @@ from flood import memory_bytes
 from hand_made_peer import CARD, Beside
 from patience import WAIT_S, eventually, wait_until_ready
 from test_cluster_driver import restore
-from ticketing_server.driver.peers.transport import HANDSHAKES_MAX
+from ticketing_server.driver.peers.accepting import HANDSHAKES_MAX
 from ticketing_server.peers import frames
 from ticketing_server.peers.frames import frame
 from ticketing_server.peers.handshake import BULK, CONTROL, PeerRefused

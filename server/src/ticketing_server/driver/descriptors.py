@@ -1,7 +1,9 @@
 """Keeps file descriptors free for the log and for peers, however many clients connect.
 
 The system always assigns the lowest free descriptor. A listener therefore doesn't have to count
-open files: it refuses a connection whose descriptor is too close to the limit.
+open files. A client whose descriptor is too close to the limit is refused. If a connection to
+another port gets such a descriptor, that port closes its idle connections until only a few are
+left.
 """
 
 from __future__ import annotations
@@ -17,7 +19,8 @@ if sys.platform != "win32":
 
 KEPT_FROM_CLIENTS = 40
 """The number of descriptors that clients can't use. They are for HTTP, peers and snapshots."""
-KEPT_FROM_HTTP = 28
+KEPT_FOR_HTTP = 6
+KEPT_FOR_HANDSHAKES = 8
 _SPARES = 6
 
 
@@ -27,6 +30,16 @@ def ceiling(kept: int) -> float:
     if limit == resource.RLIM_INFINITY:
         return float("inf")
     return limit - min(kept, limit * kept // (2 * KEPT_FROM_CLIENTS))
+
+
+def most_connections(fd: int, usually: int, kept: int) -> int:
+    """Return how many connections a port may have, including a new one with descriptor `fd`.
+
+    `kept` is the port's part of the descriptors that clients can't use.
+    """
+    if fd < ceiling(KEPT_FROM_CLIENTS):
+        return usually
+    return max(2, int(ceiling(0) - ceiling(kept)))
 
 
 def is_out_of_descriptors(error: OSError) -> bool:

@@ -251,6 +251,11 @@ class Handshake:
         """Return whether the handshake has used, or may still use, a secret that isn't listed."""
         return any(secret not in secrets for secret in self._secrets)
 
+    @property
+    def is_dialer(self) -> bool:
+        """Whether this node has opened the connection."""
+        return self._dialed is not None
+
     def begin(self) -> bytes:
         """Return the first bytes to send. The result is empty for an incoming connection."""
         if self._dialed is None:

@@ -16,7 +16,7 @@ from typing import cast
 import h11
 
 from ticketing_server.driver.clients.timeouts import Timeout
-from ticketing_server.driver.descriptors import KEPT_FROM_HTTP, ceiling
+from ticketing_server.driver.descriptors import KEPT_FOR_HTTP, most_connections
 from ticketing_server.web.site import Request, Response, Site, refused
 
 CONNECTIONS_MAX = 64
@@ -64,11 +64,13 @@ class HttpServer:
         return HttpConnection(self)
 
     def add(self, connection: HttpConnection, fd: int = 0) -> None:
-        """Add a connection, closing the oldest one if there are too many or descriptors run out."""
-        most = CONNECTIONS_MAX if fd < ceiling(KEPT_FROM_HTTP) else 1
+        """Add a connection, closing the oldest if there are too many or descriptors run out."""
+        most = most_connections(fd, CONNECTIONS_MAX, KEPT_FOR_HTTP)
         self._connections[connection] = None
-        if len(self._connections) > most:
-            next(iter(self._connections)).abort()
+        while len(self._connections) > most:
+            oldest = next(iter(self._connections))
+            self.remove(oldest)
+            oldest.abort()
 
     def remove(self, connection: HttpConnection) -> None:
         """Remove a connection."""

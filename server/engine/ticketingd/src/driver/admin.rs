@@ -13,6 +13,7 @@ use ticketing_table::table::MS;
 
 use super::core::Core;
 use super::listener::{Accepted, Listener};
+use super::shortage::{share, KEPT_FOR_ADMIN};
 use super::socket::Socket;
 use super::system::clock_ns;
 use super::Source;
@@ -27,8 +28,6 @@ use crate::settings::tls::{explain, Configs};
 
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPTS_PER_TURN: usize = 8;
-/// Fewer than clients and HTTP leave, so that an operator can still reach a server that is full.
-const KEPT_DESCRIPTORS: u64 = 20;
 const READ_BYTES: usize = 4096;
 /// After this time, the remaining connections wait for the next turn.
 const TURN_NS: u64 = MS;
@@ -178,8 +177,10 @@ impl Admin {
     fn accept(&mut self, registry: &Registry, log: &mut Log, now: u64) -> u64 {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
-                let Ok(Some(accepted)) = self.listeners[place].accept(KEPT_DESCRIPTORS) else { break };
-                if (accepted.fits && self.callers.len() < CONNECTIONS_MAX) || self.evict() {
+                let Ok(Some(accepted)) = self.listeners[place].accept() else { break };
+                let most = if accepted.fits { CONNECTIONS_MAX } else { share(KEPT_FOR_ADMIN) };
+                while self.callers.len() >= most && self.evict() {}
+                if self.callers.len() < most {
                     self.open(accepted, self.listeners[place].address.is_unix(), registry, now);
                 } else {
                     let resource = if accepted.fits { "admin_connections" } else { "files" };

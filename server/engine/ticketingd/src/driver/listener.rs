@@ -7,8 +7,8 @@ use mio::event::Source;
 use mio::net::TcpListener;
 use socket2::{Domain, Socket, Type};
 
+use super::shortage;
 use super::socket::Stream;
-use super::system::leaves_free;
 use crate::settings::values::Address;
 
 const TRY_PORT_0: &str = "\n  port 0 picks a free port";
@@ -31,8 +31,12 @@ pub struct Listener {
 pub struct Accepted {
     pub stream: Box<dyn Stream>,
     pub peer: String,
-    /// Whether the connection leaves enough descriptors free.
+    /// False if the connection has one of the descriptors that are kept from clients.
     pub fits: bool,
+}
+
+fn lacks_ipv6() -> bool {
+    Socket::new(Domain::IPV6, Type::STREAM, None).is_err_and(|error| !shortage::is_of_descriptors(&error))
 }
 
 impl Listener {
@@ -57,7 +61,7 @@ impl Listener {
             // `0.0.0.0:PORT,[::]:PORT` asks for every interface, also of a kernel without IPv6.
             let is_twin = matches!(address, Address::Tcp(host, port)
                 if host == "::" && addresses.contains(&Address::Tcp("0.0.0.0".into(), *port)));
-            if is_twin && Socket::new(Domain::IPV6, Type::STREAM, None).is_err() {
+            if is_twin && lacks_ipv6() {
                 continue;
             }
             listeners.extend(Listener::bind(address, is_private).map_err(|error| {
@@ -76,10 +80,7 @@ impl Listener {
                 resolved.sort();
                 resolved.dedup();
                 // A hosts file may list `::1` although IPv6 is turned off.
-                let is_missing = |error: &io::Error| {
-                    error.kind() == ErrorKind::AddrNotAvailable
-                        || Socket::new(Domain::IPV6, Type::STREAM, None).is_err()
-                };
+                let is_missing = |error: &io::Error| error.kind() == ErrorKind::AddrNotAvailable || lacks_ipv6();
                 let has_ipv4 = resolved.iter().any(SocketAddr::is_ipv4);
                 let bound = resolved.into_iter().filter_map(|address| match Listener::bind_tcp(address) {
                     Err(error) if has_ipv4 && address.is_ipv6() && is_missing(&error) => None,
@@ -125,19 +126,18 @@ impl Listener {
         }
     }
 
-    /// Accept a connection if one is waiting. `kept` descriptors should stay free. After an error, the
-    /// listener isn't ready until `retry` is called.
-    pub fn accept(&mut self, kept: u64) -> io::Result<Option<Accepted>> {
+    /// Accept a connection if one is waiting. After an error, the listener isn't ready until `retry` is called.
+    pub fn accept(&mut self) -> io::Result<Option<Accepted>> {
         let accepted = match &self.bound {
             _ if !self.is_ready => return Ok(None),
             Bound::Tcp(listener) => listener.accept().map(|(stream, peer)| {
                 // A connection on which this fails has already ended, and its first read says so.
                 _ = stream.set_nodelay(true);
-                Accepted { fits: leaves_free(&stream, kept), stream: Box::new(stream), peer: peer.to_string() }
+                Accepted { fits: !shortage::is_kept(&stream), stream: Box::new(stream), peer: peer.to_string() }
             }),
             #[cfg(unix)]
             Bound::Unix(listener) => listener.socket.accept().map(|(stream, _)| Accepted {
-                fits: leaves_free(&stream, kept),
+                fits: !shortage::is_kept(&stream),
                 stream: Box::new(stream),
                 peer: listener.path.clone(),
             }),

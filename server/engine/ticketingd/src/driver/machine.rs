@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::mpsc::Sender;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mio::Waker;
 use ticketing_node::cluster::effects::Machine;
@@ -19,11 +20,17 @@ use ticketing_node::storage::stop_files::StopFile;
 
 use super::disk::writer::{self, Job, Writer};
 use super::peers::Peers;
+use super::shortage;
 use super::system::{self, clock_ns};
 use super::threads::Worker;
 
+/// How often a read is tried again while there is no descriptor for it.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
 pub enum Event {
     Writer(writer::Event),
+    /// `EntriesRead` will follow once there is a descriptor for the log.
+    EntriesDelayed(io::Error),
     /// These have the index that was asked for.
     EntriesRead(u64, Result<Vec<Entry>, String>),
     SnapshotMade(u64, (Vec<u8>, Checksum)),
@@ -152,8 +159,13 @@ impl Machine for RealMachine {
     }
 
     fn read_entries(&mut self, first: u64, last: u64) {
-        self.read_on(&self.reading, move |reader| {
-            Event::EntriesRead(first, reader.read_entries(first, last, PIECE_BYTES).map_err(|error| explain(&error)))
+        let inbox = self.inbox.clone();
+        self.read_on(&self.reading, move |reader| loop {
+            match reader.read_entries(first, last, PIECE_BYTES) {
+                Err(error) if shortage::is_of_descriptors(&error) => inbox.put(Event::EntriesDelayed(error)),
+                result => return Event::EntriesRead(first, result.map_err(|error| explain(&error))),
+            }
+            std::thread::sleep(RETRY_INTERVAL);
         });
     }
 

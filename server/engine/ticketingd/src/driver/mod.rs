@@ -62,8 +62,6 @@ const TURN_BYTES: usize = 2 * SHARED_BYTES;
 /// The time per turn for handshakes, so that a crowd of them doesn't delay connected clients.
 const HANDSHAKES_NS: u64 = MS;
 const ACCEPTS_PER_TURN: usize = 64;
-/// The descriptors that clients can't use. They are for HTTP and for reading files.
-const KEPT_DESCRIPTORS: u64 = 40;
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;
 /// The most that the time between two turns counts for in a client's timeout. The rest of a longer gap
@@ -442,7 +440,7 @@ impl<C: Core> Server<C> {
     fn accept(&mut self, now: u64) {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
-                let problem = match self.listeners[place].accept(KEPT_DESCRIPTORS) {
+                let problem = match self.listeners[place].accept() {
                     Ok(None) => break,
                     Ok(Some(accepted)) if accepted.fits => {
                         self.open(accepted, self.listeners[place].address.is_unix(), now);
@@ -451,7 +449,7 @@ impl<C: Core> Server<C> {
                     Ok(Some(_)) => "a client was refused, because the server needs its remaining open files; raise \
                                     LimitNOFILE (ulimit -n)"
                         .into(),
-                    Err(error) => format!("no client can be accepted: {error}"),
+                    Err(error) => format!("no client can be accepted: {}", ticketing_node::explain(&error)),
                 };
                 let fields = || vec![("resource", Value::text("files"))];
                 self.log().limited(now, Level::Warning, "limit_reached", &problem, fields);

@@ -272,7 +272,11 @@ impl NodeDriver {
     fn on_event(&mut self, event: Event, now: u64) -> Result<(), Failure> {
         match event {
             Event::Writer(event) => return self.on_writer_event(event, now),
-            Event::EntriesRead(first, result) => self.node.entries_read(first, result),
+            Event::EntriesDelayed(error) => self.watch.replay_waits(&mut self.node, &error, now),
+            Event::EntriesRead(first, result) => {
+                self.watch.replay_shortage = None;
+                self.node.entries_read(first, result);
+            }
             Event::SnapshotMade(index, made) => _ = self.node.snapshot_made(index, Some(made)),
             Event::SnapshotFailed(index, reason) => {
                 if !self.node.snapshot_made(index, None) {

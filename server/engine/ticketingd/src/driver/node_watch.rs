@@ -40,6 +40,8 @@ struct Gone {
 pub struct NodeWatch {
     /// The data directory, as it is shown.
     pub path: String,
+    /// Why the replay of the log can't go on for now.
+    pub replay_shortage: Option<String>,
     /// How long the last slow write took, and until when it counts.
     slow_ns: u64,
     slow_until_ns: u64,
@@ -84,6 +86,8 @@ impl NodeWatch {
         let raft = node.raft();
         if let Some(gone) = &self.gone {
             Some(self.gone_text(gone.restart_at_ns, now))
+        } else if let Some(reason) = &self.replay_shortage {
+            Some(reason.clone())
         } else if let Some(reason) = peers.and_then(|peers| too_far(peers, raft)) {
             Some(reason)
         } else if leader_slot(raft).is_none() {
@@ -126,6 +130,15 @@ impl NodeWatch {
                 left_ns as f64 / 1e9
             );
             node.serving.log.always(Level::Warning, "grants_held", &text, vec![("left_s", Value::seconds(left_ns))]);
+        }
+    }
+
+    /// Record that the replay of the log waits for a descriptor.
+    pub fn replay_waits(&mut self, node: &mut Node, error: &io::Error, now: u64) {
+        let text = format!("the log can't be read: {}", explain(error));
+        if self.replay_shortage.replace(text.clone()).is_none() {
+            let fields = || vec![("resource", Value::text("files"))];
+            node.serving.log.limited(now, Level::Warning, "limit_reached", &text, fields);
         }
     }
 

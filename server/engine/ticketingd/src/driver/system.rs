@@ -22,7 +22,6 @@ pub fn lower_priority_of_thread() {
 
 #[cfg(unix)]
 mod platform {
-    use std::os::fd::AsRawFd;
     use std::os::unix::fs::MetadataExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     use std::path::Path;
@@ -57,7 +56,7 @@ mod platform {
         path.metadata().is_ok_and(|found| found.mode() & 0o007 != 0)
     }
 
-    fn file_limit() -> u64 {
+    pub fn file_limit() -> u64 {
         getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
     }
 
@@ -82,13 +81,6 @@ mod platform {
                  system allows only {allowed}: raise LimitNOFILE (ulimit -n) or lower --max-connections"
             )
         })
-    }
-
-    /// Whether a new socket leaves `kept` descriptors free, or a share of them if the limit is tiny.
-    /// The system assigns the lowest free descriptor, so nothing has to be counted.
-    pub fn leaves_free(socket: &impl AsRawFd, kept: u64) -> bool {
-        let limit = file_limit();
-        (socket.as_raw_fd() as u64) < limit - kept.min(limit.saturating_mul(kept) / 80)
     }
 
     /// Return the name, description and value of each process metric.
@@ -146,8 +138,8 @@ mod platform {
         None
     }
 
-    pub fn leaves_free<T>(_: &T, _: u64) -> bool {
-        true
+    pub fn file_limit() -> u64 {
+        u64::MAX
     }
 
     pub fn usage() -> Vec<(&'static str, &'static str, f64)> {

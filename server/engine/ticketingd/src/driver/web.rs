@@ -14,6 +14,7 @@ use super::admin::machine_name;
 use super::console::{refused, Console, Work};
 use super::core::Core;
 use super::listener::Listener;
+use super::shortage::{share, KEPT_FOR_HTTP};
 use super::socket::Socket;
 use super::{system, Source};
 use crate::admin::calls::Host;
@@ -27,7 +28,6 @@ use crate::settings::Settings;
 /// Above this number the oldest connection is closed, so that idle ones can't block a probe.
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPTS_PER_TURN: usize = 8;
-const KEPT_DESCRIPTORS: u64 = 28;
 const TIMEOUT_NS: u64 = 10 * SECOND;
 const SCRAPES_BURST: u64 = 20;
 const NS_PER_SCRAPE: u64 = 10 * MS;
@@ -144,8 +144,9 @@ impl Web {
 
     fn accept(&mut self, registry: &Registry, now: u64) -> u64 {
         for listener in &mut self.listeners {
-            for accepted in std::iter::from_fn(|| listener.accept(KEPT_DESCRIPTORS).ok()?).take(ACCEPTS_PER_TURN) {
-                if self.visitors.len() >= CONNECTIONS_MAX || !accepted.fits {
+            for accepted in std::iter::from_fn(|| listener.accept().ok()?).take(ACCEPTS_PER_TURN) {
+                let most = if accepted.fits { CONNECTIONS_MAX } else { share(KEPT_FOR_HTTP) };
+                while self.visitors.len() >= most {
                     self.visitors.pop_front();
                 }
                 let (number, mut socket) = (self.next_number, Socket::new(accepted.stream, None));

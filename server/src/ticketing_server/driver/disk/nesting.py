@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import shlex
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
+from ticketing_server.driver.descriptors import is_out_of_descriptors
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import MAGIC_PREFIX, NAME
 
@@ -18,7 +20,7 @@ def refuse_if_nested(path: Path) -> None:
     # Either spelling can be the slip: through a link into a data directory, or out of one.
     outer = [*Path(os.path.abspath(path)).parents, *Path(os.path.realpath(path)).parents]
     inner: list[Path] = []
-    with suppress(OSError):
+    with _if_readable():
         inner = sorted(Path(os.path.abspath(path)).iterdir())
     for where, others in (("inside", outer), ("directly above", inner)):
         if other := next(filter(_is_data_directory, others), None):
@@ -30,8 +32,18 @@ def refuse_if_nested(path: Path) -> None:
             )
 
 
+@contextmanager
+def _if_readable() -> Iterator[None]:
+    """Ignore an OSError, unless it is a shortage, which says nothing about the file."""
+    try:
+        yield
+    except OSError as error:
+        if is_out_of_descriptors(error):
+            raise
+
+
 def _is_data_directory(path: Path) -> bool:
-    with suppress(OSError):
+    with _if_readable():
         if (path / NAME).is_file():
             with (path / NAME).open("rb") as file:
                 return file.read(len(MAGIC_PREFIX)) == MAGIC_PREFIX

@@ -7,13 +7,15 @@ import errno
 import os
 import sys
 from contextlib import ExitStack, suppress
+from functools import partial
 from io import FileIO
 from pathlib import Path
 from threading import Lock, Thread
 
-from ticketing_server.driver.descriptors import Reserve, explain
+from ticketing_server.driver.descriptors import KEPT_FROM_CLIENTS, Reserve, ceiling, explain
 from ticketing_server.driver.disk.nesting import refuse_if_nested
 from ticketing_server.driver.disk.syncing import Pace, sync_all, sync_data
+from ticketing_server.driver.threads import try_start
 from ticketing_server.settings.permissions import directory_problem
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.wal import PREFIX
@@ -191,9 +193,12 @@ class RealDirectory:
 
     def rename(self, name: str, to: str) -> None:
         """Rename a file."""
-        self._forget(name)
         self._forget(to)
         os.rename(name, to, src_dir_fd=self._fd, dst_dir_fd=self._fd)
+        # A new segment stays open, because the log can't do without it if descriptors run short.
+        if to.startswith(PREFIX) and not name.startswith(PREFIX) and name in self._files:
+            self._keep_open(to, self._files.pop(name))
+        self._forget(name)
 
     def unlink(self, name: str) -> None:
         """Remove a file. If the file is large, its disk space is freed in the background."""
@@ -207,15 +212,15 @@ class RealDirectory:
                         FileIO(os.open(name, os.O_RDWR, dir_fd=self._fd), "r+")
                     )
             os.unlink(name, dir_fd=self._fd)
-            if file is None:
+            # Many files may wait for their turn, so they must not take the last descriptors.
+            if file is None or file.fileno() >= ceiling(KEPT_FROM_CLIENTS):
                 return
             # Make the deletion durable first, or a truncated file could reappear after a crash.
             self.sync_directory()
             with self._freeing_lock:
-                thread = Thread(target=_free, args=(file, self._freeing), name="free", daemon=True)
-                thread.start()
-                self._freeing = thread
-            stack.pop_all()
+                if (thread := try_start("free", partial(_free, file, self._freeing))) is not None:
+                    self._freeing = thread
+                    stack.pop_all()
 
     def sync_directory(self) -> None:
         """Wait until the directory entries are on disk."""
@@ -226,14 +231,16 @@ class RealDirectory:
 
     def _file(self, name: str) -> int:
         fd = self._files.get(name)
-        if fd is None:
-            if name.startswith(PREFIX):
-                # Only the last two segments are ever written, and only by one thread.
-                for old in sorted(held for held in [*self._files] if held.startswith(PREFIX))[:-1]:
-                    self._forget(old)
-            fd = self._files[name] = self._open(name, os.O_RDWR)
-            if name.startswith(PREFIX) and (self._segment is None or name > self._segment[0]):
+        return self._keep_open(name, self._open(name, os.O_RDWR)) if fd is None else fd
+
+    def _keep_open(self, name: str, fd: int) -> int:
+        if name.startswith(PREFIX):
+            # Only the last two segments are ever written, and only by one thread.
+            for old in sorted(held for held in [*self._files] if held.startswith(PREFIX))[:-1]:
+                self._forget(old)
+            if self._segment is None or name > self._segment[0]:
                 self._segment = (name, os.fstat(fd))
+        self._files[name] = fd
         return fd
 
     def _forget(self, name: str) -> None:

@@ -111,6 +111,11 @@ class Channel(asyncio.Protocol):
         self.was_refused = False
 
     @property
+    def is_dialed(self) -> bool:
+        """Whether this node has opened the connection."""
+        return self._handshake.is_dialer
+
+    @property
     def is_in_handshake(self) -> bool:
         """Whether the handshake is still in progress: it has neither succeeded nor failed."""
         return not self._handshake.is_done and not self.was_refused

@@ -9,7 +9,6 @@ accumulates too much unsent data, both are closed and reopened.
 from __future__ import annotations
 
 import asyncio
-import errno
 import os
 import socket
 import ssl
@@ -18,7 +17,7 @@ from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from ticketing_server.driver.clock import clock_ns
-from ticketing_server.driver.descriptors import explain
+from ticketing_server.driver.peers.accepting import Acceptor
 from ticketing_server.driver.peers.connection import HANDSHAKE_S, Channel, Pair
 from ticketing_server.driver.peers.host import PeerHost, PeerKeys, PeerSettings
 from ticketing_server.driver.peers.names import PeerName, Unresolved
@@ -44,11 +43,6 @@ from ticketing_server.settings.addresses import Address
 
 DIAL_S = 1.5
 """The connect timeout for each IP address. It includes the TLS handshake, but not DNS."""
-HANDSHAKES_MAX = 64
-"""The maximum number of concurrent handshakes.
-
-If this limit is exceeded, the connection with the oldest unfinished handshake is closed.
-"""
 RETRY_S = (0.05, 0.5)
 """The minimum and maximum delay between connection attempts, in seconds."""
 LASTED_S = 1.0
@@ -63,7 +57,6 @@ BEAT_S = 0.5
 SECRETS_DIFFER_S = 3 * REFUSED_RETRY_S
 """How long a refused secret is remembered. The refused node tries again within this time."""
 _LIVE_BEATS = 3
-_ACCEPT_PAUSE_S = 1.0
 _DIAL_AGAIN = "an earlier process of the peer was still connected"
 
 
@@ -87,31 +80,24 @@ class Peers:
         self._unreachable: dict[int, str] = {}
         self._secrets_differ_until_s = 0.0
         self._names: dict[int, PeerName] = {}
-        self._bound: list[socket.socket] = []
-        self._accepting: dict[asyncio.Task[None], None] = {}
+        self._acceptor = Acceptor(host, self._greet, self._handshaking)
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self, bound: Sequence[socket.socket]) -> None:
         """Accept connections on `bound`, and connect to all nodes with a higher slot number."""
         self.loop = asyncio.get_running_loop()
-        self._bound = list(bound)
         self.addresses = tuple(Address(*sock.getsockname()[:2]) for sock in bound)
-        for sock in bound:
-            self.loop.add_reader(sock.fileno(), self._accept, sock)
+        self._acceptor.start(bound)
         for slot in range(self.settings.slot + 1, len(self.settings.addresses)):
             self._run(self._dial_on(slot))
         self._run(self._beat_on())
 
     async def stop(self) -> None:
         """Close all connections and the listening sockets."""
-        while self._bound:
-            sock = self._bound.pop()
-            self.loop.remove_reader(sock.fileno())
-            sock.close()
-        tasks = [*self._tasks, *self._accepting]
-        for task in tasks:
+        for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._acceptor.stop()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
         for pair in list(self._pairs.values()):
             pair.end("this node stops")
         for channel in [*self._handshaking, *self._halves.values()]:
@@ -202,28 +188,6 @@ class Peers:
                 "exception": error,
             }
             self.loop.call_exception_handler(context)
-
-    def _accept(self, sock: socket.socket) -> None:
-        try:
-            accepted, address = sock.accept()
-        except OSError as error:
-            if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
-                self.loop.remove_reader(sock.fileno())
-                self.loop.call_later(_ACCEPT_PAUSE_S, self._resume_accepting, sock)
-                text = f"no connection from a peer can be accepted: {explain(error)}"
-                self.host.peer_event("limit_reached", {"resource": "files"}, text)
-            return
-        accepted.setblocking(False)
-        where = str(Address(*address[:2]))
-        task = self.loop.create_task(self._greet(accepted, where))
-        self._accepting[task] = None
-        task.add_done_callback(lambda done: self._accepting.pop(done, None))
-        if len(self._accepting) > HANDSHAKES_MAX:
-            next(iter(self._accepting)).cancel()
-
-    def _resume_accepting(self, sock: socket.socket) -> None:
-        if sock.fileno() >= 0:
-            self.loop.add_reader(sock.fileno(), self._accept, sock)
 
     async def _greet(self, accepted: socket.socket, where: str) -> None:
         tls = self.keys.accept_tls
@@ -356,8 +320,6 @@ class Peers:
     def handshaking(self, channel: Channel) -> None:
         """Register a connection that hasn't been authenticated yet."""
         self._handshaking[channel] = None
-        if len(self._handshaking) > HANDSHAKES_MAX:
-            next(iter(self._handshaking)).close("too many open handshakes")
 
     def authenticated(self, channel: Channel) -> None:
         """Handle a newly authenticated connection.

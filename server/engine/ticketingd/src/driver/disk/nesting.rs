@@ -1,13 +1,14 @@
 //! Keeps a mistyped path from creating an empty data directory next to the real data.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
 use ticketing_node::formats_gen::IDENTITY_FILE;
 use ticketing_node::storage::directory::OpenError;
 use ticketing_node::storage::identity::MAGIC_PREFIX;
 
+use crate::driver::shortage;
 use crate::settings::as_written::for_shell;
 
 /// Return an error if `path` is inside or directly above another data directory.
@@ -20,11 +21,11 @@ pub fn refuse_if_nested(path: &Path) -> Result<(), OpenError> {
     let (written, real) = (normalised(&absolute), real(&absolute));
     let outer = [&written].into_iter().chain(&real).flat_map(|path| path.ancestors().skip(1)).map(Path::to_path_buf);
     let mut inner: Vec<PathBuf> =
-        written.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        if_readable(written.read_dir())?.into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     inner.sort();
-    let mut others =
-        outer.map(|other| ("inside", other)).chain(inner.into_iter().map(|other| ("directly above", other)));
-    let Some((place, other)) = others.find(|(_, other)| is_data_directory(other)) else { return Ok(()) };
+    let others = outer.map(|other| ("inside", other)).chain(inner.into_iter().map(|other| ("directly above", other)));
+    let mut found = others.filter_map(|it| is_data_directory(&it.1).map(|is_one| is_one.then_some(it)).transpose());
+    let Some((place, other)) = found.next().transpose()? else { return Ok(()) };
     Err(OpenError::Unusable(format!(
         "no data directory is created at {}, because that is {place} the data directory {}. A server there would know \
          no tickets, and could grant held keys again. To use the existing data, set --data-dir {}. If that data is no \
@@ -51,9 +52,17 @@ fn real(path: &Path) -> Option<PathBuf> {
     path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
 }
 
-fn is_data_directory(path: &Path) -> bool {
+/// Ignore an error, unless it is a shortage, which says nothing about the file.
+fn if_readable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if shortage::is_of_descriptors(&error) => Err(error),
+        result => Ok(result.ok()),
+    }
+}
+
+fn is_data_directory(path: &Path) -> io::Result<bool> {
     let (identity, mut start) = (path.join(IDENTITY_FILE), [0; MAGIC_PREFIX.len()]);
-    identity.is_file()
-        && File::open(identity).and_then(|mut file| file.read_exact(&mut start)).is_ok()
-        && start == MAGIC_PREFIX
+    Ok(identity.is_file()
+        && if_readable(File::open(identity).and_then(|mut file| file.read_exact(&mut start)))?.is_some()
+        && start == MAGIC_PREFIX)
 }

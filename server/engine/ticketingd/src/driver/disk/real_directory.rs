@@ -19,6 +19,7 @@ use ticketing_node::storage::directory::{Directory, OpenError};
 use super::nesting::refuse_if_nested;
 use super::space::Space;
 use super::{Locked, LOCK};
+use crate::driver::shortage;
 use crate::driver::threads::Worker;
 use crate::settings::permissions::directory_problem;
 
@@ -149,7 +150,10 @@ impl RealDirectory {
         if let Some(file) = locked(&self.files).by_name.get(name) {
             return Ok(file.clone());
         }
-        let file = Arc::new(self.open(name, OFlags::RDWR)?);
+        self.keep_open(name, Arc::new(self.open(name, OFlags::RDWR)?))
+    }
+
+    fn keep_open(&self, name: &str, file: Arc<File>) -> io::Result<Arc<File>> {
         let segment = name.starts_with(SEGMENT_PREFIX).then(|| file.metadata()).transpose()?;
         let mut files = locked(&self.files);
         if let Some(status) = segment {
@@ -164,10 +168,10 @@ impl RealDirectory {
         Ok(file)
     }
 
-    fn forget(&self, name: &str) {
+    fn forget(&self, name: &str) -> Option<Arc<File>> {
         let mut files = locked(&self.files);
         files.segment.take_if(|segment| segment.0.ends_with(name));
-        files.by_name.remove(name);
+        files.by_name.remove(name)
     }
 }
 
@@ -232,9 +236,11 @@ impl Directory for RealDirectory {
     }
 
     fn rename(&self, name: &str, to: &str) -> io::Result<()> {
-        self.forget(name);
+        let file = self.forget(name);
         self.forget(to);
-        Ok(renameat(&self.folder, name, &self.folder, to)?)
+        renameat(&self.folder, name, &self.folder, to)?;
+        // A new segment stays open, because the log can't do without it if descriptors run short.
+        file.filter(|_| to.starts_with(SEGMENT_PREFIX)).map_or(Ok(()), |file| self.keep_open(to, file).map(drop))
     }
 
     /// Remove a file. If it is large, its disk space is freed in the background.
@@ -243,7 +249,8 @@ impl Directory for RealDirectory {
         let is_large = self.size(name).is_ok_and(|size| size > FREED_PIECE_BYTES);
         let large = is_large.then(|| self.open(name, OFlags::RDWR).ok()).flatten();
         unlinkat(&self.folder, name, AtFlags::empty())?;
-        if let Some(file) = large {
+        // Many files may wait for their turn, so they must not take the last descriptors.
+        if let Some(file) = large.filter(|file| !shortage::is_kept(file)) {
             // Otherwise, a truncated file could reappear after a crash.
             self.sync_directory()?;
             // Closing the file frees whatever is left.

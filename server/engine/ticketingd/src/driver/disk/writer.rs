@@ -17,6 +17,7 @@ use ticketing_node::storage::stop_files::{write_stop_file, StopFile};
 use ticketing_node::storage::store::{is_full, stage_snapshot, Store};
 
 use super::space::Space;
+use crate::driver::shortage;
 use crate::driver::threads::{self, Worker};
 
 /// A group takes no more saves once it has this size.
@@ -185,9 +186,7 @@ impl Writer {
 }
 
 pub fn is_temporary(error: &io::Error) -> bool {
-    /// `ENFILE` and `EMFILE`, on which Linux, macOS and the BSDs agree.
-    const OUT_OF_DESCRIPTORS: [Option<i32>; 2] = [Some(23), Some(24)];
-    is_full(error) || OUT_OF_DESCRIPTORS.contains(&error.raw_os_error())
+    is_full(error) || shortage::is_of_descriptors(error)
 }
 
 struct Thread {

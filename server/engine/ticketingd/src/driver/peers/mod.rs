@@ -377,8 +377,8 @@ impl Peers {
         }
         self.pairs.values_mut().for_each(Pair::send_bulk);
         self.loose.iter_mut().filter(|channel| channel.deadline.0 <= now).for_each(Channel::time_out);
-        self.accept(node, now);
         let has_news = self.sweep(node, now);
+        self.accept(node, now);
         self.dial(node, now);
         for channel in self.pairs.values_mut().flat_map(|pair| &mut pair.channels).chain(&mut self.loose) {
             channel.socket.await_room(&self.registry, Source::Peer(channel.number).into(), channel.is_full);

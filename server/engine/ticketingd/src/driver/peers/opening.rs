@@ -12,11 +12,12 @@ use super::channel::Channel;
 use super::dialer::{Dialed, Dialer};
 use super::pair::{Pair, CONTROL};
 use super::{card, event, Node, Peers};
+use crate::driver::shortage::{share, KEPT_FOR_HANDSHAKES};
 use crate::driver::socket::Socket;
 use crate::driver::system::random;
 use crate::driver::Source;
 
-/// With more unfinished handshakes than this, the oldest one is closed.
+/// The most connections to the peer port that aren't admitted.
 const HANDSHAKES_MAX: usize = 64;
 const ACCEPTS_PER_TURN: usize = 16;
 
@@ -24,9 +25,10 @@ impl Peers {
     pub(super) fn accept(&mut self, node: &mut Node, now: u64) {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
-                match self.listeners[place].accept(0) {
+                match self.listeners[place].accept() {
                     Ok(None) => break,
                     Ok(Some(accepted)) => {
+                        self.make_room(if accepted.fits { HANDSHAKES_MAX } else { share(KEPT_FOR_HANDSHAKES) });
                         let socket = Socket::new(accepted.stream, self.tls.as_ref().map(|tls| tls.0.clone()));
                         let (number, handshake) =
                             (self.numbers.take(), self.handshake(node, CHANNEL_CONTROL, 0, ANY_SLOT));
@@ -38,6 +40,17 @@ impl Peers {
                         node.serving.log.limited(now, Level::Warning, "limit_reached", &text, fields);
                     }
                 }
+            }
+        }
+    }
+
+    /// Drop connections until fewer than `most` wait to be admitted. A peer speaks at once, so silent ones go first.
+    fn make_room(&mut self, most: usize) {
+        let is_unadmitted = |it: &Channel| !it.is_half && !it.handshake.is_dialer();
+        for _ in most..=self.loose.iter().filter(|it| is_unadmitted(it)).count() {
+            let silent = self.loose.iter().position(|it| is_unadmitted(it) && !it.socket.has_spoken());
+            if let Some(place) = silent.or_else(|| self.loose.iter().position(is_unadmitted)) {
+                self.loose.remove(place);
             }
         }
     }
@@ -99,10 +112,6 @@ impl Peers {
         channel.socket.register(&self.registry, Source::Peer(channel.number).into());
         channel.flush();
         self.loose.push(channel);
-        let mut unadmitted = self.loose.iter_mut().filter(|it| !it.is_half && it.ended.is_none());
-        if let Some(oldest) = unadmitted.next().filter(|_| unadmitted.count() >= HANDSHAKES_MAX) {
-            oldest.close("too many open handshakes");
-        }
     }
 
     /// Drop the connections that have ended. Return whether the node has lost a peer.
