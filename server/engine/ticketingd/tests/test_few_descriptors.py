@@ -165,6 +165,41 @@ def test_a_replay_waits_for_a_descriptor(stack: ExitStack, program: str, tmp_pat
     assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_TIMED_OUT
 
 
+def test_a_new_node_waits_for_a_descriptor(
+    stack: ExitStack, command: list[str], tmp_path: Path
+) -> None:
+    cluster = stack.enter_context(closing(ClusterProcesses(tmp_path)))
+    for node in cluster.nodes:
+        node.program = command
+    first, *others = cluster.nodes
+    first.start()
+    # It must write the cluster's id into its identity file.
+    with injected(first.pid, OPENS, "error=EMFILE"):
+        start_together(others)
+        logs(first, SHORT)
+        eventually(lambda: SHORT in readiness(first), "/readyz names the cause")
+    wait_until_ready(*cluster.nodes)
+    assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_GRANTED
+
+
+def test_a_follower_catches_up_once_the_leader_can_open_its_log(
+    stack: ExitStack, program: str, tmp_path: Path
+) -> None:
+    cluster = running(stack, [program], tmp_path)
+    slot = cluster.leader(WAIT_S, unanimous=True)
+    leader, follower = cluster.nodes[slot], cluster.nodes[slot - 1]
+    follower.kill()
+    with closing(Flooder(leader)) as client:
+        client.send(FILLER * 40)
+    # Otherwise, the other follower could take over, and serve the entries.
+    cluster.kill(slot - 2)
+    with injected(leader.pid, OPENS, "error=EMFILE"):
+        follower.start()
+        logs(leader, f"can't be read: {SHORT}")
+    wait_until_ready(leader, follower)
+    assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_GRANTED
+
+
 @pytest.mark.parametrize(
     "file", ["secrets", "server.key", "data", "lock", "identity", "wal-000000000001", "ready.part"]
 )
