@@ -95,9 +95,9 @@ def _serve(
     only_check: bool,
 ) -> tuple[int, str]:
     """Run the server. Return the exit code, and its reason unless the log has that already."""
+    runner = asyncio.Runner(loop_factory=make_loop)
     try:
-        with asyncio.Runner(loop_factory=make_loop) as runner:
-            return runner.run(_run(settings, log, only_check=only_check)), ""
+        return runner.run(_run(settings, log, only_check=only_check)), ""
     except (SettingsError, TlsError) as error:
         return EXIT_SETTINGS, str(error)
     except BindError as error:
@@ -108,6 +108,10 @@ def _serve(
         return EXIT_BUG, f"the operating system reports an error: {error}"
     except Exception:
         return EXIT_BUG, f"this is a bug, please report it:\n{traceback.format_exc()}"
+    finally:
+        # Closing the loop's pool of threads takes another thread, which the system may refuse.
+        with suppress(RuntimeError):
+            runner.close()
 
 
 def _print_secret() -> int:

@@ -173,11 +173,13 @@ def test_a_new_node_waits_for_a_descriptor(
         node.program = command
     first, *others = cluster.nodes
     first.start()
+    assert readiness(first).startswith("no leader is known")
     # It must write the cluster's id into its identity file.
     with injected(first.pid, OPENS, "error=EMFILE"):
         start_together(others)
         logs(first, SHORT)
         eventually(lambda: SHORT in readiness(first), "/readyz names the cause")
+        assert "disk is slow" not in readiness(first)
     wait_until_ready(*cluster.nodes)
     assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_GRANTED
 

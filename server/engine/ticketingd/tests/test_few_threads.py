@@ -47,6 +47,12 @@ def test_the_log_grows_and_is_replaced_by_a_snapshot(command: list[str], tmp_pat
         assert "bug" not in server.log
 
 
+def test_the_python_server_stops_gracefully_on_asyncios_loop() -> None:
+    with ServerProcess(loop="asyncio") as server, ExitStack() as stack:
+        refuse_threads(stack, server)
+        assert server.terminate() == 0
+
+
 def test_a_changed_secret_is_loaded(command: list[str], tmp_path: Path) -> None:
     secrets = tmp_path / "secrets"
     secrets.write_text("a" * 32)

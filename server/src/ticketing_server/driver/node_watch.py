@@ -44,6 +44,8 @@ class NodeWatch:
         self._slow_s = 0.0
         self._slow_until_ns = 0
         self._log_slow_from_ns = 0
+        self._short_until_ns = -math.inf
+        """Until this time, writes may have waited for space or descriptors, not for a slow disk."""
         self._logged_reverted: set[int] = set()
         self._restart_at_ns: int | None = None
         """If the log is gone, the time at which all its leases have ended."""
@@ -66,6 +68,8 @@ class NodeWatch:
                 secrets_differ=peers.secrets_differ(),
             )  # fmt: skip
             disk = "; this node's disk is slow" if self.slow_sync_s() else ""
+            if node.raft.is_full:
+                disk = f"; {node.serving.full_cause}"
             return f"no leader is known{reason and ': ' + reason}{disk}"
         if node.raft.is_full:
             return node.serving.full_cause
@@ -144,17 +148,21 @@ class NodeWatch:
         """Return how long a recent or pending write has taken if it was slow, otherwise 0."""
         now_ns = clock_ns()
         recent_s = self._slow_s if now_ns < self._slow_until_ns else 0.0
-        took_s = max(recent_s, self._node.raft.saves.waited_ns(now_ns) / 1e9)
+        took_s = max(recent_s, self._due_to_disk(self._node.raft.saves.waited_ns(now_ns) / 1e9))
         return took_s if took_s >= SLOW_SYNC_S else 0.0
+
+    def _due_to_disk(self, took_s: float) -> float:
+        return max(0.0, min(took_s, (clock_ns() - self._short_until_ns) / 1e9))
 
     def synced(self, took_s: float) -> None:
         """Record how long a write took."""
-        if took_s >= SLOW_SYNC_S:
+        if (took_s := self._due_to_disk(took_s)) >= SLOW_SYNC_S:
             self._slow_s, self._slow_until_ns = took_s, clock_ns() + _SLOW_FOR_NS
             self._log_slow_disk(took_s, f"took {took_s:.1f} s to sync")
 
     def full(self, is_full: bool, error: OSError | None) -> str:
         """Log that the log can't grow because of `error`, or that it can. Return the cause."""
+        self._short_until_ns = math.inf if is_full else clock_ns()
         cause, text = DISK_FULL, "there is no disk space left for the log"
         if error is not None and not is_disk_full(error):
             cause = f"no log file can be created ({explain(error)})"
@@ -189,8 +197,8 @@ class NodeWatch:
         raft = self._node.raft
         if self._restart_at_ns is not None:
             return
-        if (waited_ns := raft.saves.waited_ns(clock_ns())) >= raft.timing.sync_hangs_ns:
-            waited_s = waited_ns / 1e9
+        waited_s = self._due_to_disk(raft.saves.waited_ns(clock_ns()) / 1e9)
+        if waited_s >= raft.timing.sync_hangs_ns / 1e9:
             self._log_slow_disk(waited_s, f"has not finished a write after {waited_s:.1f} s")
 
     def _log_slow_disk(self, took_s: float, what: str) -> None:

@@ -46,6 +46,8 @@ pub struct NodeWatch {
     slow_ns: u64,
     slow_until_ns: u64,
     log_slow_from_ns: u64,
+    /// Until this time, writes may have waited for space or descriptors, which doesn't make the disk slow.
+    short_until_ns: u64,
     gone: Option<Gone>,
     network: NetworkWatch,
     /// When the cluster is checked next.
@@ -95,8 +97,12 @@ impl NodeWatch {
                 no_leader::why(peers.slot(), peers.slots(), cluster_id(raft), &peers.up(), peers.secrets_differ(now))
             });
             let why = why.map_or(String::new(), |why| format!(": {why}"));
-            let is_slow = self.slow_sync_ns(node, now).is_some();
-            Some(format!("no leader is known{why}{}", if is_slow { "; this node's disk is slow" } else { "" }))
+            let disk = match self.slow_sync_ns(node, now) {
+                _ if raft.is_full => format!("; {}", node.serving.mode.full_cause),
+                Some(_) => "; this node's disk is slow".into(),
+                None => String::new(),
+            };
+            Some(format!("no leader is known{why}{disk}"))
         } else if raft.is_full {
             Some(node.serving.mode.full_cause.clone())
         } else if waited_ns(node, now) >= raft.timing.sync_dead_ns as u64 {
@@ -163,11 +169,16 @@ impl NodeWatch {
     /// Return how long a recent or pending write has taken, if it was slow.
     pub fn slow_sync_ns(&self, node: &Node, now: u64) -> Option<u64> {
         let recent_ns = if now < self.slow_until_ns { self.slow_ns } else { 0 };
-        Some(recent_ns.max(waited_ns(node, now))).filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
+        Some(recent_ns.max(self.due_to_disk(waited_ns(node, now), now))).filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
+    }
+
+    fn due_to_disk(&self, took_ns: u64, now: u64) -> u64 {
+        took_ns.min(now.saturating_sub(self.short_until_ns))
     }
 
     /// Record how long a write took.
     pub fn synced(&mut self, node: &mut Node, took_ns: u64, now: u64) {
+        let took_ns = self.due_to_disk(took_ns, now);
         if took_ns >= SLOW_SYNC_NS {
             (self.slow_ns, self.slow_until_ns) = (took_ns, now + SLOW_FOR_NS);
             self.log_slow_disk(node, took_ns, &format!("took {:.1} s to sync", took_ns as f64 / 1e9), now);
@@ -175,7 +186,8 @@ impl NodeWatch {
     }
 
     /// Log that the log can't grow because of an error, or that it can. Return the cause.
-    pub fn full(&self, node: &mut Node, shortage: Option<&io::Error>, now: u64) -> String {
+    pub fn full(&mut self, node: &mut Node, shortage: Option<&io::Error>, now: u64) -> String {
+        self.short_until_ns = shortage.map_or(now, |_| u64::MAX);
         let (mut cause, mut level) = (DISK_FULL.into(), Level::Error);
         let text = match shortage {
             Some(error) if is_full(error) => "there is no disk space left for the log".into(),
@@ -232,7 +244,7 @@ impl NodeWatch {
     }
 
     fn check_disk(&mut self, node: &mut Node, now: u64) {
-        let (raft, waited_ns) = (node.raft(), waited_ns(node, now));
+        let (raft, waited_ns) = (node.raft(), self.due_to_disk(waited_ns(node, now), now));
         match &mut self.gone {
             None if waited_ns >= raft.timing.sync_hangs_ns as u64 => {
                 let what = format!("has not finished a write after {:.1} s", waited_ns as f64 / 1e9);

@@ -21,7 +21,7 @@ from ticketing_server.driver.peers.accepting import Acceptor
 from ticketing_server.driver.peers.connection import HANDSHAKE_S, Channel, Pair
 from ticketing_server.driver.peers.host import PeerHost, PeerKeys, PeerSettings
 from ticketing_server.driver.peers.names import PeerName, Unresolved
-from ticketing_server.driver.peers.tls import HANG_UPS, speaks, tls_options, tls_reason
+from ticketing_server.driver.peers.tls import HANG_UPS, tls_options, tls_reason
 from ticketing_server.peers import frames
 from ticketing_server.peers.copies import Copies
 from ticketing_server.peers.handshake import (
@@ -192,9 +192,6 @@ class Peers:
     async def _greet(self, accepted: socket.socket, where: str) -> None:
         tls = self.keys.accept_tls
         try:
-            if tls is not None and not await speaks(accepted):
-                accepted.close()
-                return
             await self.loop.connect_accepted_socket(
                 lambda: Channel(self, self._handshake(None), where), accepted, **tls_options(tls)
             )
