@@ -32,12 +32,12 @@ class Disk(NamedTuple):
 
 
 @contextmanager
-def small_disk(path: Path, size_mib: int) -> Iterator[Disk]:
+def small_disk(path: Path, size_mib: int, files: int = 1_000) -> Iterator[Disk]:
     """Mount a disk at a new folder."""
     if shutil.which("unshare") is None:
         pytest.skip("no unshare in PATH")
     path.mkdir()
-    mount = f'mount -t tmpfs -o size={size_mib}m none "$0" && echo && exec cat'
+    mount = f'mount -t tmpfs -o size={size_mib}m,nr_inodes={files} none "$0" && echo && exec cat'
     words = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, path]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as keeper:
         if not keeper.stdout.readline():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import subprocess
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
@@ -75,6 +76,15 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
         server.kill()
         server.start()
         assert answer(server, b"before") == answer(server, b"refused") == c.REPLY_TIMED_OUT
+
+
+def test_a_start_without_space_for_the_directory_may_be_tried_again(
+    command: list[str], tmp_path: Path
+) -> None:
+    with small_disk(tmp_path / "disk", 24, files=1) as disk:
+        words = [*disk.prefix, *command, "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/disk/data"]
+        ended = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
+    assert (ended.returncode, "No space left" in ended.stderr) == (5, True), ended.stderr
 
 
 def test_a_server_recovers_from_a_disk_that_its_log_has_filled(

@@ -18,6 +18,7 @@ from ticketing_server.driver.disk.syncing import Pace, sync_all, sync_data
 from ticketing_server.driver.threads import try_start
 from ticketing_server.settings.permissions import directory_problem
 from ticketing_server.storage.directory import UnusableDirectory
+from ticketing_server.storage.store import is_full
 from ticketing_server.storage.wal import PREFIX
 
 # The commands must load on Windows, to say that they don't run there.
@@ -67,6 +68,8 @@ class RealDirectory:
                 _make(Path(path))
             self._fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         except OSError as error:
+            if is_full(error):
+                raise
             cause = directory_problem(Path(path), error) or explain(error)
             raise UnusableDirectory(f"data directory {self.label} can't be used: {cause}") from None
         if not is_reader:

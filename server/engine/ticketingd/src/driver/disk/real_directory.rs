@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use ticketing_node::explain;
 use ticketing_node::formats_gen::SEGMENT_PREFIX;
 use ticketing_node::storage::directory::{Directory, OpenError};
+use ticketing_node::storage::store::is_full;
 
 use super::nesting::refuse_if_nested;
 use super::space::Space;
@@ -56,6 +57,9 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
     let label = path.display().to_string();
     let folder = make(path).and_then(|()| open_folder(path));
     let folder = folder.map_err(|error| {
+        if is_full(&error) {
+            return error.into();
+        }
         let cause = directory_problem(path, &error).unwrap_or_else(|| explain(&error));
         OpenError::Unusable(format!("data directory {label} can't be used: {cause}"))
     })?;
