@@ -1,8 +1,41 @@
 //! The parts of `ticketingd` that do no I/O. They take the time, random numbers and bytes as arguments.
 //!
-//! Each module is a port of the package with the same name in `ticketing_server`, which is the reference
-//! and explains the rules. `dispatcher` handles clients in every mode. `cluster` adds a log, which `raft`
-//! replicates and `storage` keeps in a directory.
+//! Each module is a port of the package with the same name in `ticketing_server`, which is the reference.
+//! `dispatcher` handles clients in every mode. `cluster` adds a log, which `raft` replicates and `storage`
+//! keeps in a directory. docs/internals/reasons.md explains the design.
+//!
+//! # What a driver must do
+//!
+//! The driver creates a `ClusterNode` from what `Store::open` has recovered, implements `Machine` for the
+//! I/O, and runs this loop with an `Interpreter`. The last two are in [`cluster::effects`].
+//!
+//! ```text
+//! loop:
+//!     wait for input, or until `due`
+//!     a client's bytes:         node.feed(slot, data, now)
+//!     a peer comes or goes:     node.peer_up(hello, now), node.peer_down(node_id)
+//!     a peer's message:         node.step(message, now), or step_snapshot once its whole file is there
+//!     a save is on disk:        interpreter.synced(number, machine), node.synced(number, now)
+//!     due = interpreter.run_turn(node, machine, now)
+//!     write the replies that node.serving has for clients
+//! ```
+//!
+//! Messages may be lost, duplicated, delayed or reordered, and a node may stop at any time. Raft's
+//! guarantees hold only if the driver keeps these rules:
+//!
+//! - All times come from one clock, which keeps running while the machine is suspended. `now` is the time of
+//!   the call, not the time at which the data arrived. Otherwise, a replaced leader could answer clients.
+//! - Only authenticated peers of the same cluster reach `step`.
+//! - Saves are written whole and in the order of their numbers. A save's snapshot goes first, and its term
+//!   and vote are in the same write as its entries.
+//! - `synced(number)` promises that all saves up to that number would survive a power failure.
+//! - The messages in `NodeEffects::now` go out before the save, so that all disks work in parallel. Those in
+//!   `after_sync` are promises, such as votes and acknowledgements, so they wait until save `after` is synced.
+//!   The `Interpreter` keeps this order.
+//! - A cluster's id is stored before any later save, and the file `replaced` before any later snapshot.
+//! - Replies go out before the driver waits for anything else, because the leader is confirmed only briefly.
+//! - No method of `Machine` blocks, so heartbeats continue while a disk or a peer hangs.
+//! - After a panic or `Machine::end`, the process exits and keeps its files.
 
 #![forbid(unsafe_code)]
 

@@ -9,7 +9,8 @@ const BYTES_MAX: usize = 4 << 20;
 
 pub struct Backlog {
     entries: VecDeque<Entry>,
-    /// The entries up to this index were on disk at the start, and don't count towards the limit.
+    /// The entries up to this index were on disk at the start, and don't count towards the limit. Otherwise, a node
+    /// that replays its log after a restart would be of no use to the leader.
     stored_index: u64,
     bytes: usize,
     /// Whether the payloads of the first entries are being read from the disk.
@@ -79,7 +80,8 @@ impl Backlog {
         }
     }
 
-    /// Return the messages, less the acknowledgements if paused or the backlog is too large.
+    /// Return the messages, less the acknowledgements if paused or the backlog is too large. Dropping them is safe,
+    /// because the leader asks again after each heartbeat.
     pub fn sendable(&self, mut messages: Vec<Message>, is_paused: bool) -> Vec<Message> {
         if is_paused || self.bytes > BYTES_MAX {
             messages.retain(|message| !matches!(message.body, Body::AppendReply(AppendReply { accepted: true, .. })));

@@ -9,7 +9,8 @@ use crate::raft::configuration::Configuration;
 use crate::raft::core::FOUNDING_TERM;
 use crate::raft::messages::Snapshot;
 
-/// Return the snapshot, and its file, that take the place of a new cluster's first entry.
+/// Return the snapshot, and its file, that take the place of a new cluster's first entry. No kind of entry can
+/// pause grants, but every release reads a pause from a snapshot.
 pub(super) fn paused_start(configuration: Configuration, table_version: u8, grace_ms: u64) -> (Snapshot, Vec<u8>) {
     let mut replica = Replica::default();
     (replica.index, replica.term) = (1, FOUNDING_TERM);

@@ -36,7 +36,9 @@ pub struct Membership {
     was_voter: bool,
 }
 
-/// Return the id of a node's cluster. It stays hidden until the first entry is on disk.
+/// Return the id of a node's cluster. It stays hidden until the first entry is on disk. Peers remember the first id
+/// that they see. If the founder lost the entry in a crash, they would refuse to join the cluster that it creates
+/// next.
 pub fn cluster_id(raft: &Raft) -> &[u8] {
     if raft.stable_index() >= FOUNDING_INDEX {
         &raft.configuration().cluster_id
@@ -119,6 +121,7 @@ impl Membership {
 
     /// Return whether this node was a voter and has been removed from the cluster.
     pub(super) fn is_removed(&mut self, raft: &Raft) -> bool {
+        // A change can be rolled back until it is committed. Only the founding entry needs no majority.
         let is_settled = raft.history.changed_at() <= raft.commit.max(FOUNDING_INDEX);
         if raft.is_voter() {
             self.was_voter |= is_settled;
@@ -163,6 +166,7 @@ impl Membership {
         if self.settings.is_durable_alone || (self.founding_due_ns.is_empty() && !raft.is_empty()) {
             return Vec::new();
         }
+        // If the founder is away, any member sends the entry, because empty members can't help to elect a leader.
         if self.settings.slot != FOUNDER {
             if raft.configuration().holder(FOUNDER).and_then(|founder| self.hello_of(founder)).is_some() {
                 return Vec::new();
@@ -192,6 +196,7 @@ impl Membership {
         let mut members = vec![(self.settings.slot, self.settings.node_id)];
         members.extend(self.hellos.iter().map(|hello| (hello.slot, hello.node_id)));
         members.sort_unstable();
+        // If some nodes were enough, a mistyped address could result in two clusters.
         let are_all_new = self.hellos.iter().all(|hello| hello.is_empty && hello.cluster_id.is_empty());
         if are_all_new && members.iter().map(|member| usize::from(member.0)).eq(0..self.settings.slots()) {
             self.create(raft, members, now);

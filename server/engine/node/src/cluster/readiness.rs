@@ -21,6 +21,7 @@ impl Readiness {
                 (commit.saturating_sub(raft.stable_index()) <= BEHIND_ENTRIES_MAX).then_some(known)
             }
             (Some(commit), None) => {
+                // A leader doesn't know the commit index until it has committed an entry of its own term.
                 let is_level = applied >= commit && raft.log.term(applied) == Some(raft.term);
                 (is_level && raft.history.at(applied).slot_of(raft.node_id).is_some()).then_some(applied)
             }

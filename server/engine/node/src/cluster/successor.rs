@@ -1,4 +1,7 @@
 //! Decides which of two clusters stops when their nodes meet, as they do after a recovery.
+//!
+//! A successor gives way to the cluster that it replaced until it is *in use*: it has granted or extended a
+//! ticket, or has a second voter. From then on clients or nodes rely on it, so the old cluster stops.
 
 use ticketing_table::counts::Answer;
 use ticketing_table::table::Table;
@@ -80,6 +83,8 @@ impl Successor {
         if self.succession.pending.is_empty() {
             return;
         }
+        // A second voter counts only once it is committed. Until then, this node can't grant anything, and it
+        // neither gives way nor stops others.
         let has_grown = raft.history.at(replica.index).members.len() > 1;
         if has_grown || confirmations(&replica.table) > self.confirmations {
             (self.succession, self.is_stored) = (self.succession.in_use(), false);

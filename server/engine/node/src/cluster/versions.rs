@@ -1,4 +1,5 @@
-//! Decides which version of the lock table's rules a term uses. The version never falls.
+//! Decides which version of the lock table's rules a term uses. The version never falls, because every
+//! later leader has the NOOP that raised it in its log or in its snapshot.
 
 use std::cell::Cell;
 

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use super::messages::{Body, Message, VoteReply, VoteRequest};
 use super::state::{NodeState, Role};
 
-/// The candidate role, for one election attempt.
+/// The candidate role, for one election attempt. Pre-votes come first, so that a node that returns from a partition
+/// can't disrupt the cluster with a new term.
 pub struct Candidate {
     pub is_pre: bool,
     begun_ns: i64,
     pre_votes: BTreeSet<u64>,
-    /// The nodes that voted for this node in its current term, if it stands in that term.
+    /// The nodes that voted for this node in its current term, if it stands in that term. They still count during
+    /// the next pre-vote, because a slow disk can delay a vote beyond the timeout.
     votes: Option<BTreeSet<u64>>,
     own_vote_save: u64,
     /// The term that this node is campaigning for.
@@ -42,6 +44,8 @@ impl Candidate {
         let request = VoteRequest { pre: self.is_pre, last_index, last_term, transfer };
         for voter in node.other_voters().collect::<Vec<_>>() {
             let message = Message { term: self.term, ..node.message(voter, Body::VoteRequest(request)) };
+            // A real request waits for the sync, or this node could win votes with entries that a crash then loses.
+            // A pre-vote binds nobody.
             node.send_message(message, !self.is_pre);
         }
     }
@@ -77,6 +81,7 @@ impl Candidate {
         if self.is_pre || number < self.own_vote_save {
             return None;
         }
+        // The voters must sync too, and their disks are probably as slow as this one.
         let took_ns = node.now_ns - self.begun_ns;
         node.timer.postpone(node.now_ns, (2 * took_ns).min(node.timing.patience_max_ns));
         self.count(node, node.node_id)

@@ -114,6 +114,8 @@ impl Raft {
         if message.term > self.term {
             self.follow(message.term, message.is_from_leader().then_some(message.sender));
         } else if message.term < self.term && !matches!(message.body, Body::VoteReply(_)) {
+            // The reply makes a stale leader step down. Otherwise, this node could neither follow it nor win an
+            // election against it.
             if message.is_from_leader() {
                 self.node.send(message.sender, Body::HeartbeatReply(HeartbeatReply::default()));
             }
@@ -139,6 +141,8 @@ impl Raft {
         }
     }
 
+    /// Return whether a message proves that this node has lost synced data. A heartbeat commits only entries that
+    /// this node has acknowledged, and it had synced them and the leader's term before that.
     fn shows_reversion(&self, message: &Message) -> bool {
         match message.body {
             Body::Heartbeat(Heartbeat { commit, .. }) if commit > 0 && message.term >= self.term => {
@@ -203,7 +207,8 @@ impl Raft {
         self.node.is_leaving = is_leaving;
     }
 
-    /// Whether this node has no log and has never voted.
+    /// Whether this node has no log and has never voted. The founding term has no election, so a node that kept
+    /// only that term in a power loss has promised nothing.
     pub fn is_empty(&self) -> bool {
         self.log.last_index() == 0 && self.term <= FOUNDING_TERM && self.vote.is_none()
     }
@@ -230,6 +235,7 @@ impl Raft {
 
     pub fn take(&mut self, now_ns: i64) -> Effects {
         self.see(now_ns);
+        // Applying an entry answers clients, which a leader that may have been replaced must not do.
         let may_apply = !self.is_leader() || self.is_confirmed();
         let committed_to = if may_apply { self.commit } else { self.applied };
         Effects { elected: take(&mut self.was_elected), ..self.node.take_effects(committed_to) }
@@ -363,11 +369,15 @@ impl Raft {
 
     // Handling vote requests
 
+    /// A leader relies on this refusal to know that no other node is elected while it is confirmed. It also holds
+    /// after a start, because this node may have acknowledged a heartbeat just before it stopped.
     fn refuses_votes(&self) -> bool {
         self.hears_leader(self.now_ns) || self.now_ns - self.started_ns < self.timing.refusal_ns
     }
 
     fn on_vote_request(&mut self, message: &Message, request: VoteRequest) {
+        // Only an empty node is sure to be no member. Any other may just lack the entry that added it, and the
+        // candidate may need its vote.
         if !self.is_voter() && self.log.last_index() == 0 {
             return;
         }
@@ -376,6 +386,7 @@ impl Raft {
         if message.term < self.term || (!request.transfer && self.refuses_votes()) {
             self.node.send(message.sender, reply(false));
         } else if request.pre {
+            // The next term must not begin while this node's vote in the current one still waits for the disk.
             let granted = message.term > self.term && is_recent && !self.is_saving_vote();
             if granted {
                 self.node.timer.make_way(self.node.now_ns, self.node.term);
@@ -390,6 +401,7 @@ impl Raft {
                 self.node.vote = Some(message.sender);
                 self.follow(self.term, None);
             }
+            // A node that forgot its vote in a crash could vote twice in one term.
             self.node.send_after_sync(message.sender, reply(granted));
         }
     }

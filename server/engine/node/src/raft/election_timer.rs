@@ -52,6 +52,8 @@ impl ElectionTimer {
         self.deadline_ns = self.deadline_ns.max(now_ns) + delay_ns;
     }
 
+    /// Leave a node that got this one's pre-vote the time to sync. This happens once per term, so that a node that
+    /// can't win delays the election only once.
     pub fn make_way(&mut self, now_ns: i64, term: u64) {
         if self.made_way_term.replace(term) != Some(term) {
             let patience_ns = (2 * self.sync_ns).min(self.timing.patience_max_ns);
@@ -66,6 +68,8 @@ impl ElectionTimer {
 
     pub fn leader_gone(&mut self, heard_ns: i64, is_first: bool) {
         let span_ns = self.timing.gone_span_ns;
+        // Clients try the first node first, so it gets a head start. Even that node waits a little, because the
+        // others may have heard the leader later and still refuse to vote.
         let delay_ns = if is_first { span_ns / 10 } else { span_ns + self.draw(span_ns) };
         if self.attempts == 0 {
             self.deadline_ns = heard_ns + self.timing.election_min_ns + delay_ns;
@@ -82,6 +86,7 @@ impl ElectionTimer {
             return false;
         }
         let mut is_due = false;
+        // The leader's messages may have arrived during the stall, and be unread.
         if self.was_stalled && !self.has_postponed {
             self.has_postponed = true;
         } else if may_campaign {

@@ -58,6 +58,7 @@ impl Follower {
         }
         let (previous, round) = (message.prev_index, message.round);
         let agreed = previous.saturating_add(message.entries.len() as u64);
+        // The message is stale. Every leader has all committed entries, so the logs match up to the commit index.
         if previous < node.commit {
             self.received = self.received.max(agreed);
             return self.answer(node, sender, round, node.commit);

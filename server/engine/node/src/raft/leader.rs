@@ -104,6 +104,7 @@ impl Leader {
         None
     }
 
+    /// Return whether another leader would do better. If all disks are slow, an election only interrupts service.
     fn disk_lags(&self, node: &NodeState) -> bool {
         let mut limit_ns = node.timing.sync_dead_ns;
         if node.commit > node.stable_index() {
@@ -133,7 +134,9 @@ impl Leader {
         !cut_off.is_empty() && others.into_iter().filter(is_reached).count() < node.configuration().majority()
     }
 
+    /// See "A leader that can't serve gives way" in docs/internals/reasons.md.
     fn give_way(&mut self, node: &NodeState, cause: Cause) {
+        // If more nodes have given way than the cluster can spare, every link is probably broken.
         let untried = node.other_voters().filter(|&voter| !self.voter(voter).has_given_way).count();
         let is_hopeless =
             untried < node.configuration().majority() || node.setbacks.was_in_vain(node.heard_ns, node.now_ns);
@@ -153,6 +156,7 @@ impl Leader {
         }
     }
 
+    /// Make a returning peer answer a heartbeat before it gets a snapshot, which would hide that it has lost data.
     pub fn reconnected(&mut self, node: &NodeState, peer: u64) {
         let Some(place) = self.place_of(peer) else { return };
         if (1..node.log.base_index()).contains(&self.peers[place].matched) {
@@ -165,16 +169,20 @@ impl Leader {
     fn begin_round(&mut self, node: &mut NodeState) {
         let round = self.rounds.begin(node.now_ns);
         for peer in &self.peers {
+            // Beyond `matched`, the peer's log may differ from this one, so it must not commit further.
             let heartbeat = Heartbeat { commit: node.commit.min(peer.matched), round };
             node.send(peer.node_id, if peer.is_reverted { Body::Reverted } else { Body::Heartbeat(heartbeat) });
         }
     }
 
+    /// Return whether this node is sure to be the only leader. See "A leader answers only with a majority behind
+    /// it" in docs/internals/reasons.md.
     pub fn is_confirmed(&self, node: &NodeState, now_ns: i64) -> bool {
         if node.is_alone() {
             return true;
         }
         let is_recent = now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns;
+        // Followers vote at once in a transfer, so their acknowledgements prove nothing once the target is asked.
         !self.transfer_target.is_some_and(|transfer| transfer.is_sent) && self.rounds.confirmed > 0 && is_recent
     }
 
@@ -182,6 +190,7 @@ impl Leader {
         self.heard_from(node, place, message.round);
         let (peer, now_ns) = (&mut self.peers[place], node.now_ns);
         let mut received = message.received.map(|received| received.max(peer.matched));
+        // However slow the link is, another leader or another attempt would only start the transfer again.
         if message.is_receiving {
             (received, peer.snapshot_ns) = (None, now_ns);
         }
@@ -196,14 +205,18 @@ impl Leader {
             self.give_way(node, Cause::Undelivered);
         }
         let peer = &mut self.peers[place];
+        // The peer is alive but may have dropped the snapshot, for example because its disk was full.
         if peer.state == State::Snapshot && now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns {
             peer.lost();
         }
+        // The acknowledgement may have been lost. The reply to an empty `Append` shows whether the peer has the
+        // snapshot.
         if let Some(snapshot) = peer.snapshot.as_ref().filter(|_| peer.state == State::Snapshot) {
             let (to, previous) = (peer.node_id, (snapshot.index, snapshot.term));
             return self.send_append(node, to, previous, Vec::new());
         }
         peer.heard_round(message.round);
+        // If an earlier `Append` was lost, the peer reveals that by rejecting an empty one.
         if peer.matched < node.log.last_index() || peer.state == State::Probe {
             self.replicate(node, place, true);
         }
@@ -229,6 +242,8 @@ impl Leader {
             && self.uncommitted_bytes <= node.windows.uncommitted_bytes
     }
 
+    /// Time continues from the last entry, so a lease never expires early because of an election. See "Time comes
+    /// from the log" in docs/internals/reasons.md.
     pub fn cluster_time(&self, node: &NodeState, now_ns: i64) -> u64 {
         node.log.last_stamp().max(self.base_stamp.saturating_add_signed(now_ns - self.elected_ns))
     }
@@ -257,6 +272,7 @@ impl Leader {
         for place in 0..self.peers.len() {
             self.replicate(node, place, false);
         }
+        // A change of members can lower the majority, and thereby commit entries.
         if kind != BATCH {
             self.advance_commit(node);
         }
@@ -318,7 +334,8 @@ impl Leader {
         self.replicate(node, place, self.peers[place].state == State::Probe && !message.accepted);
     }
 
-    /// Commit the entries that a majority has synced, if the last of them is from this term.
+    /// Commit the entries that a majority has synced, if the last of them is from this term. A later leader could
+    /// still replace an entry of an earlier term, even if a majority has it.
     pub fn advance_commit(&mut self, node: &mut NodeState) {
         let index = self.reached(node, node.stable_index(), |peer| peer.matched);
         if index <= node.commit || node.log.term(index) != Some(node.term) {
@@ -346,6 +363,7 @@ impl Leader {
         };
         let ranks = self.peers.iter().filter(is_fit).map(|peer| (!peer.has_given_way, peer.matched, peer.node_id));
         let (_, _, target) = ranks.max()?;
+        // The target must sync the remaining entries, which takes a while if all disks are slow.
         let patience_ns = (2 * self.commit_times_ns.iter().min().unwrap_or(&0)).min(node.timing.patience_max_ns);
         let until_ns = node.now_ns + node.timing.transfer_ns + patience_ns;
         self.transfer_target = Some(Transfer { target, until_ns, is_sent: false });
@@ -385,6 +403,8 @@ impl Leader {
         if self.peers.iter().all(|peer| peer.slot.is_none()) {
             return;
         }
+        // The previous change and this term's NOOP must be committed first. Otherwise, there could be two
+        // majorities with no node in common.
         let is_settled = self.noop_index > 0 && node.commit >= self.noop_index.max(node.history.changed_at());
         if !is_settled || !self.may_propose(node) {
             return;

@@ -146,7 +146,8 @@ impl Log {
         entries.iter().find(is_missing).map(|entry| entry.index)
     }
 
-    /// Return the last entry at or before `index` whose term is no higher than `term`.
+    /// Return the last entry at or before `index` whose term is no higher than `term`. If another log has `term` at
+    /// `index`, the two logs can't match beyond that entry.
     pub fn last_at_most(&self, index: u64, term: u64) -> u64 {
         if index <= self.base_index {
             return index;

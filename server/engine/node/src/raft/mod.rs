@@ -1,8 +1,8 @@
 //! The Raft core of a node: a port of `ticketing_server/raft`, with the same modules and names.
 //!
-//! The Python package states the guarantees, what a driver must do, and the reasons for the rules. The
-//! comments here cover only what differs. `server/sim/ticketing_sim/lockstep.py` checks that both cores
-//! answer every call alike, so a change to a rule goes into both.
+//! The top of this crate says what a driver must do, and the Python package states the guarantees.
+//! `server/sim/ticketing_sim/lockstep.py` checks that both cores answer every call alike, so a change to a
+//! rule goes into both.
 //!
 //! Where the Python core raises an unexpected exception, this one panics.
 

@@ -8,8 +8,11 @@ use super::timing::{Timing, Windows};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum State {
+    /// It is unknown how far the logs match, so only one `Append` is in flight.
     Probe,
+    /// The logs match up to `matched`, so appends don't wait for replies.
     Replicate,
+    /// The peer needs entries that the leader has dropped.
     Snapshot,
 }
 
@@ -111,6 +114,8 @@ impl Progress {
         is_news
     }
 
+    /// Return whether a rejected `Append` proves that the peer has lost acknowledged entries. The round tells a
+    /// fresh rejection from an old one that the acknowledgement has overtaken.
     pub fn has_forgotten(&self, index: u64, round: u64) -> bool {
         index <= self.matched && round > self.match_round
     }

@@ -6,7 +6,8 @@ pub struct Rounds {
     /// The number of the latest round, and when it began. The election counts as round 0.
     pub last: u64,
     pub begun_ns: i64,
-    /// The latest round that a majority has acknowledged, and when it was sent.
+    /// The latest round that a majority has acknowledged, and when it was sent. Only the time of sending is safe to
+    /// use: the replies may have sat in a socket while the leader was suspended.
     pub confirmed: u64,
     pub confirmed_sent_ns: i64,
     sent: VecDeque<(u64, i64)>,

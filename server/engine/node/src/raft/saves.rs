@@ -67,6 +67,7 @@ impl Saves {
         let count = self.pending.partition_point(|save| save.number <= number);
         let written = self.pending.drain(..count).filter_map(|save| save.range).next_back();
         let reached = written.map_or(self.stable_index, |(_, last)| last);
+        // An entry that a pending save overwrites isn't safe on disk, even if its contents stay the same.
         let overwritten = self.pending.iter().filter_map(|save| save.range);
         self.stable_index = overwritten.fold(reached, |reached, (first, _)| reached.min(first - 1));
     }

@@ -220,6 +220,7 @@ impl NodeState {
         assert!(index >= self.snapshot_index(), "snapshot of entry {index} is older than {}", self.snapshot_index());
         let configuration = self.history.at(index).clone();
         let snapshot = Snapshot { index, term, stamp: self.log.stamp(index), configuration };
+        // Entries must stay in the log until the driver has got them for writing.
         self.log.compact(index.saturating_sub(trailing).min(self.unsaved_from - 1));
         self.history.compact(self.log.base_index());
         self.snapshot.insert(snapshot).clone()

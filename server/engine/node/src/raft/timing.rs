@@ -10,6 +10,8 @@ pub struct Timing {
     pub gone_span_ns: i64,
     pub retry_min_ns: i64,
     pub retry_span_ns: i64,
+    /// This must exceed `confirmed_for_ns`, and be at most `election_min_ns`. Otherwise, a leader could still
+    /// answer clients after another node has been elected.
     pub refusal_ns: i64,
     pub confirmed_for_ns: i64,
     pub step_down_ns: i64,

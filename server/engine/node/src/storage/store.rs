@@ -260,7 +260,8 @@ impl Store {
 
     // Opening
 
-    /// Clean up after the previous process, sync the recovered data, and write a new group.
+    /// Clean up after the previous process, sync the recovered data, and write a new group. Raft may rely only on
+    /// synced data. After the new group, damage to older data can't pass for an interrupted write.
     fn begin(&mut self, log: &Recovered) -> io::Result<()> {
         log.torn.iter().try_for_each(|torn| self.keep_aside(torn))?;
         self.clean(&log.surplus)?;
@@ -310,6 +311,7 @@ impl Store {
 
     /// Start a group with room for `need` bytes.
     fn begin_group(&mut self, need: usize) -> io::Result<Encoder> {
+        // After a failed write or sync, the state on disk is unknown until recovery has read it.
         if std::mem::replace(&mut self.is_broken, true) {
             return Err(io::Error::other("a write failed, nothing more can be written"));
         }
@@ -356,7 +358,8 @@ impl Store {
         Ok(())
     }
 
-    /// Write the marker with which recovery detects that the next segment is missing.
+    /// Write the marker with which recovery detects that the next segment is missing. It overwrites existing bytes,
+    /// so it fits on a full disk.
     fn close(&self, segment: u64) -> io::Result<()> {
         let (directory, name) = (self.directory(), segment_name(segment));
         let offset = directory.size(&name)?.checked_sub(SECTOR_BYTES).ok_or(ErrorKind::UnexpectedEof)?;

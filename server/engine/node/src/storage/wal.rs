@@ -52,6 +52,7 @@ impl Replay {
 
     fn entry(&mut self, entry: Entry, place: Place) -> Result<(), String> {
         if let (Some(first), Some(last)) = (self.entries.first(), self.entries.last()) {
+            // The entry may come before the first known one, because old segments are deleted.
             let kept = entry.index.saturating_sub(first.index);
             if kept > self.entries.len() as u64 {
                 return Err(format!("entry {} follows {} to {}", entry.index, first.index, last.index));
@@ -114,7 +115,9 @@ fn beginning(log_id: u64) -> Position {
     Position { chain: log_id as u32, ..Position::default() }
 }
 
-/// Read the entire log. It is an error if any data before the last group is corrupt.
+/// Read the entire log. It is an error if any data before the last group is corrupt. Only the last group can be an
+/// interrupted write; earlier damage means that confirmed data is lost. See "Data reaches the disk before messages
+/// are sent" in docs/internals/reasons.md.
 pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, OpenError> {
     let numbers = segments_of(directory)?;
     let (mut headless, mut found) = (Vec::new(), None);
