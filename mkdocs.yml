@@ -156,6 +156,6 @@ nav:
           - docs/internals/reasons.md
           - server/README.md
           - server/engine/ticketingd/README.md
-          - The compiled table: server/engine/README.md
+          - The Rust workspace: server/engine/README.md
           - server/sim/README.md
           - Client benchmarks: bench/clients/README.md
