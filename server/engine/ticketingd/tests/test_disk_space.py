@@ -17,9 +17,9 @@ from durable import (
 )
 from flood import Flooder, acquire, cancel, long_keys
 from patience import WAIT_S, eventually, readiness, wait_until_ready
+from refusals import injected
 from small_disks import MIB, directory_bound, small_disk
 from test_catching_up import state
-from test_durable_disk import injected
 from test_recovery import admin, back_up
 from ticketing_server.cluster.entries import REQUESTS_MAX
 from ticketing_server.protocol import constants_gen as c
@@ -126,11 +126,6 @@ def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
         assert gauge(leader, "tickets") >= LARGE_TABLE_SETS
 
 
-def thread_named(server: ServerProcess, name: str) -> int:
-    threads = Path(f"/proc/{server.pid}/task").iterdir()
-    return next(int(it.name) for it in threads if (it / "comm").read_text() == f"{name}\n")
-
-
 @pytest.mark.parametrize("sets", [LARGE_TABLE_SETS, 16_000], ids=["quick to copy", "huge"])
 def test_the_log_is_bounded_although_the_replay_never_ends(
     sets: int, program: str, tmp_path: Path
@@ -140,8 +135,7 @@ def test_the_log_is_bounded_although_the_replay_never_ends(
 
     with durable([program], tmp_path) as server:
         hold_sets(server, sets, key_bytes=8)
-        starved = thread_named(server, "replay")
-        with injected(server, "pread64", "delay_enter=600s", starved):
+        with injected(server.pid, "pread64", "delay_enter=600s"):
             if sets == LARGE_TABLE_SETS:
                 fill_log(server, lambda: gauge(server, "snapshot_duration_seconds_count") >= 2)
                 assert "log_limit" not in server.log
@@ -174,7 +168,7 @@ def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
         with closing(Flooder(leader)) as client:
             client.send(FILLER * 10)
         segment = tmp_path / f"{slot}/wal-000000000001"
-        with injected(leader, "pread64", "error=EIO", path=segment):
+        with injected(leader.pid, "pread64", "error=EIO", f"-P{segment}"):
             cluster.restart(2)
             eventually(lambda: "log_unreadable" in leader.log, "it is logged")
             eventually(lambda: state(cluster.nodes[2]) == state(leader), "it catches up")
@@ -202,7 +196,7 @@ def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
         for node in others:
             node.send_signal(signal.SIGSTOP)
         follower.start()
-        with injected(follower, "fsync,fdatasync", trouble, path=tmp_path / f"2/{file.name}.tmp"):
+        with injected(follower.pid, "fsync,fdatasync", trouble, f"-P{tmp_path}/2/{file.name}.tmp"):
             for node in others:
                 node.send_signal(signal.SIGCONT)
             eventually(lambda: "snapshot_installed" in follower.log, "the snapshot arrives")

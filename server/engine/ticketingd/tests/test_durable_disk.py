@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import select
-import shutil
 import signal
-import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, closing
 from pathlib import Path
 
 import pytest
@@ -16,38 +13,15 @@ from durable import FILLER, LARGE_TABLE_SETS, answer, durable, gauge, make_table
 from flood import HOUR_MS, Flooder, acquire, release
 from patience import WAIT_S, eventually, wait_until_ready
 from plain_client import PlainClient
+from refusals import injected
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerProcess
 
 pytestmark = pytest.mark.slow
 
 
-@contextmanager
-def injected(
-    server: ServerProcess, calls: str, fault: str, thread: int = 0, path: Path | None = None
-) -> Iterator[None]:
-    """Inject a fault, in the words of strace, into a running server, or one thread or file."""
-    if shutil.which("strace") is None:
-        pytest.skip("no strace in PATH")
-    words = ["-qq", "-o/dev/null", f"--trace={calls}", f"--inject={calls}:{fault}"]
-    words += [f"-p{thread}"] if thread else ["-f", f"-p{server.pid}"]
-    with subprocess.Popen(["strace", *words, *([f"-P{path}"] if path else [])]) as tracer:
-
-        def is_attached() -> bool:
-            if tracer.poll() is not None:
-                pytest.skip("strace may not attach to a process")
-            threads = Path(f"/proc/{server.pid}/task").glob(f"{thread or '*'}/status")
-            return all(f"TracerPid:\t{tracer.pid}\n" in status.read_text() for status in threads)
-
-        try:
-            eventually(is_attached, "strace is attached")
-            yield
-        finally:
-            tracer.kill()
-
-
 def syncs(server: ServerProcess, fault: str) -> AbstractContextManager[None]:
-    return injected(server, "fsync,fdatasync", fault)
+    return injected(server.pid, "fsync,fdatasync", fault)
 
 
 def test_nothing_is_answered_before_it_is_on_disk(command: list[str], tmp_path: Path) -> None:
