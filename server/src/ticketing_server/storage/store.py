@@ -426,7 +426,8 @@ class Store:
             # The log waits for this file, which may also use the space that `room` keeps free.
             self.patiently(partial(self._make_spare, max(need, self._sizes.first)))
         self._segment += 1
-        self.directory.rename(SPARE, segment_name(self._segment))
+        # The new name may need a new block in the directory.
+        self.patiently(partial(self.directory.rename, SPARE, segment_name(self._segment)))
         self.directory.sync_directory()
         self._capacity, self._spare_bytes = self._spare_bytes - SECTOR, 0
         self._offset = 0

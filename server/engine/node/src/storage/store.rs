@@ -410,7 +410,8 @@ impl Store {
             self.patiently(|| make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first)))?;
         }
         self.segment = next_number(self.segment)?;
-        self.directory().rename(SPARE_FILE, &segment_name(self.segment))?;
+        // The new name may need a new block in the directory.
+        self.patiently(|| self.directory().rename(SPARE_FILE, &segment_name(self.segment)))?;
         self.directory().sync_directory()?;
         (self.capacity, self.offset) = (take(&mut lock(&self.spare).bytes) - SECTOR_BYTES, 0);
         Ok(())

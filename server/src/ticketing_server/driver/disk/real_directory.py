@@ -262,6 +262,12 @@ def _make(path: Path) -> None:
         fd = os.open(made.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
             sync_all(fd)
+        except OSError:
+            # The next start must not use a directory that a power failure may take away.
+            with suppress(OSError):
+                for unsynced in missing:
+                    unsynced.rmdir()
+            raise
         finally:
             os.close(fd)
 

@@ -81,7 +81,8 @@ fn open_folder(path: &Path) -> io::Result<File> {
 fn make(path: &Path) -> io::Result<()> {
     if !path.exists() {
         DirBuilder::new().mode(0o700).create(path)?;
-        open_folder(&path.join(".."))?.sync_all()?;
+        // After a failed sync, the next start must not use a directory that a power failure may take away.
+        open_folder(&path.join(".."))?.sync_all().inspect_err(|_| _ = std::fs::remove_dir(path))?;
     }
     Ok(())
 }
@@ -240,9 +241,9 @@ impl Directory for RealDirectory {
     }
 
     fn rename(&self, name: &str, to: &str) -> io::Result<()> {
-        let file = self.forget(name);
         self.forget(to);
         renameat(&self.folder, name, &self.folder, to)?;
+        let file = self.forget(name);
         // A new segment stays open, because the log can't do without it if descriptors run short.
         file.filter(|_| to.starts_with(SEGMENT_PREFIX)).map_or(Ok(()), |file| self.keep_open(to, file).map(drop))
     }
