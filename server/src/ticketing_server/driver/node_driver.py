@@ -468,6 +468,7 @@ class ClusterDriver:
         except OSError as error:
             text = f"the snapshot in {self._path} can't be read: {explain(error)}"
             self._log("error", "snapshot_failed", {"index": snapshot.index}, text)
+            self.watch.not_sent(text)
             return None
 
     async def _read_and_send(self, message: InstallSnapshot) -> None:

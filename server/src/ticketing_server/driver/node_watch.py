@@ -26,6 +26,8 @@ SLOW_SYNC_S = 0.5
 _SLOW_FOR_NS = 10 * 10**9
 """How long a disk counts as slow after one slow write."""
 _SLOW_AGAIN_NS = 60 * 10**9
+_UNSENT_FOR_NS = 5 * 10**9
+"""How long a failed read for a follower counts. The follower's next connection repeats the read."""
 _KEYS_PER_STEP = 512
 _ALL = 1 << 31
 
@@ -46,6 +48,8 @@ class NodeWatch:
         self._log_slow_from_ns = 0
         self._short_until_ns = -math.inf
         """Until this time, writes may have waited for space or descriptors, not for a slow disk."""
+        self._unsent = ("", 0)
+        """Why a follower didn't get what it needs, and until when that counts."""
         self._logged_reverted: set[int] = set()
         self._restart_at_ns: int | None = None
         """If the log is gone, the time at which all its leases have ended."""
@@ -59,6 +63,8 @@ class NodeWatch:
         node, peers = self._node, self.peers
         if self._restart_at_ns is not None:
             return self._gone_text(self._restart_at_ns)
+        if peers is not None and (reason := self._strands_majority(peers)):
+            return reason
         status = node.cluster_status()
         if peers is not None and (delay := too_far(peers, status, node.raft.timing)):
             return delay
@@ -80,6 +86,16 @@ class NodeWatch:
         if slot is not None:
             return f"the first DNS look-up of the node in slot {slot} is still running"
         return node.readiness.why_not()
+
+    def not_sent(self, problem: str) -> None:
+        """Record that a follower is disconnected, because what it needs can't be read for now."""
+        self._unsent = f"a follower can't catch up, because {problem}", clock_ns() + _UNSENT_FOR_NS
+
+    def _strands_majority(self, peers: Peers) -> str:
+        """Return why a follower was disconnected, if there is no majority without it."""
+        reason, until_ns = self._unsent
+        is_minority = len(peers.up()) < len(peers.settings.addresses) // 2
+        return reason if clock_ns() < until_ns and is_minority else ""
 
     def log_new_directory(self) -> None:
         """Warn that the node has started without data, which may be a mistake."""

@@ -315,6 +315,7 @@ impl NodeDriver {
                 let text = format!("the snapshot in {} can't be read: {}", self.watch.path, explain(&error));
                 self.log_snapshot_failure(Level::Error, index, &text, now);
                 self.snapshot_waiters.fail(&text);
+                self.watch.not_sent(&text, now);
             }
         }
         None
@@ -347,8 +348,10 @@ impl NodeDriver {
         if error.kind() == ErrorKind::InvalidData {
             // The node couldn't start from this log again.
             return Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())));
-        } else if writer::is_temporary(&error) {
+        } else if writer::is_temporary(&error) || first > self.node.replica().index {
+            // A snapshot can replace only applied entries, and a restarted leader may have applied none yet.
             self.node.serving.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
+            self.watch.not_sent(&problem, now);
         } else {
             self.node.log_unreadable(first, &problem);
         }

@@ -28,6 +28,8 @@ const SLOW_SYNC_NS: u64 = 500 * MS;
 /// How long a disk counts as slow after one slow write.
 const SLOW_FOR_NS: u64 = 10 * SECOND;
 const SLOW_AGAIN_NS: u64 = 60 * SECOND;
+/// How long a failed read for a follower counts. The follower connects again sooner, which repeats the read.
+const UNSENT_FOR_NS: u64 = 5 * SECOND;
 
 /// The state after the log has gone.
 struct Gone {
@@ -42,6 +44,8 @@ pub struct NodeWatch {
     pub path: String,
     /// Why the replay of the log can't go on for now.
     pub replay_shortage: Option<String>,
+    /// Why a follower didn't get what it needs, and until when that counts.
+    unsent: Option<(String, u64)>,
     /// How long the last slow write took, and until when it counts.
     slow_ns: u64,
     slow_until_ns: u64,
@@ -90,6 +94,8 @@ impl NodeWatch {
             Some(self.gone_text(gone.restart_at_ns, now))
         } else if let Some(reason) = &self.replay_shortage {
             Some(reason.clone())
+        } else if let Some(reason) = peers.and_then(|peers| self.strands_majority(peers, now)) {
+            Some(reason)
         } else if let Some(reason) = peers.and_then(|peers| too_far(peers, raft)) {
             Some(reason)
         } else if leader_slot(raft).is_none() {
@@ -112,6 +118,17 @@ impl NodeWatch {
         } else {
             node.why_not_ready()
         }
+    }
+
+    /// Record that a follower is disconnected, because what it needs can't be read for now.
+    pub fn not_sent(&mut self, problem: &str, now: u64) {
+        self.unsent = Some((format!("a follower can't catch up, because {problem}"), now + UNSENT_FOR_NS));
+    }
+
+    /// Return why a follower was disconnected, if there is no majority without it.
+    fn strands_majority(&self, peers: &Peers, now: u64) -> Option<String> {
+        let (reason, until_ns) = self.unsent.as_ref()?;
+        (now < *until_ns && peers.up().len() < peers.slots() / 2).then(|| reason.clone())
     }
 
     /// Warn that the node has started without data, which may be a mistake.
