@@ -46,11 +46,14 @@ async def make_snapshot(
     """
     # `Popen` uses vfork. uvloop's subprocess support uses fork, which would stall all clients
     # while it copies the page tables of a large server.
-    child = subprocess.Popen(
-        (sys.executable, "-m", __name__, os.fspath(path), str(index), table_type.name),
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        env=clean_environment(),
-    )  # fmt: skip
+    try:
+        child = subprocess.Popen(
+            (sys.executable, "-m", __name__, os.fspath(path), str(index), table_type.name),
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            env=clean_environment(),
+        )  # fmt: skip
+    except BlockingIOError:
+        raise SnapshotFailed(NO_THREAD.replace("thread", "subprocess", 1)) from None
     result = try_in_thread("replay", partial(_read_result, child))
     if result is None:
         with child:
