@@ -129,6 +129,12 @@ def fuzz(session: nox.Session) -> None:
 
 
 @nox.session
+def sweep(session: nox.Session) -> None:
+    """Fail the system calls of real nodes one by one. `-- --help` lists the options."""
+    run(session, "-m", "io_sweep", *session.posargs, folder="server/engine/ticketingd/tests")
+
+
+@nox.session
 def soak(session: nox.Session) -> None:
     """Run the soak tests, which take hours. `-- --help` lists the options."""
     run(session, "-m", "bench.soak.runs", *session.posargs, checks=True, table="release")

@@ -44,6 +44,23 @@ CI_RUST_SEEDS = (
     ("--node=mixed", "--first=65", "--seeds=3"),
 )
 """Each has a durable server, and clusters of three and five nodes."""
+CI_SWEEP_CASES = (
+    "ticketingd/start/mkdir/directory/1/ENOSPC/once",
+    "ticketingd/start/open/any/1/EMFILE/for-good",
+    "ticketingd/start/thread/any/3/EAGAIN/for-good",
+    "ticketingd/grant/accept/any/1/EMFILE/for-good",
+    "ticketingd/grant/sync/wal-N/2/EIO/once",
+    "ticketingd/grant/write/wal-N/1/ENOSPC/once",
+    "ticketingd/segment/open/any/1/EMFILE/for-good",
+    "ticketingd/segment/rename/spare/1/ENOSPC/for-good",
+    "ticketingd/segment/write/spare/2/ENOSPC/for-good",
+    "ticketingd/restart/read/wal-N/1/EIO/once",
+    "ticketingd/snapshot/sync/snapshot-N.tmp/1/ENOSPC/for-good",
+    "ticketingd/replay/open/wal-N/1/EMFILE/for-good",
+    "ticketing-server/grant/sync/wal-N/2/EIO/once",
+    "ticketing-server/segment/rename/spare/1/ENOSPC/for-good",
+)
+"""None has a cluster, and each fails a call that its step makes whatever the timing."""
 PYTEST_OPTIONS = ("-q", "-rfEs", f"--junitxml={REPORTS}/pytest.xml")
 SIMULATOR = {"PYTHONPATH": "server/sim"}
 QUICKSTARTS = "tools/tests/test_quickstarts.py"
@@ -91,6 +108,12 @@ def _after_daemon(part: Part) -> Part:
 def _with_native_nodes(name: str, *words: str) -> Part:
     """Return a part that runs cluster cases with ticketingd, while no other part runs."""
     return replace(_after_daemon(harness(name, f"--daemon={DAEMON}", *words)), slots=SLOTS)
+
+
+def _sweep(name: str, *words: str) -> Part:
+    """Return a part that fails the system calls of real nodes, while no other part runs."""
+    folder = {"PYTHONPATH": "server/engine/ticketingd/tests"}
+    return _after_daemon(Part(name, [python("io_sweep", *words)], folder, SLOTS))
 
 
 def _with_rust_node(part: Part) -> Part:
@@ -193,6 +216,7 @@ class Levels:
         yield self._server_suite()
         cases = (f"--case={case}" for case in CI_DAEMON_CASES)
         yield _after_daemon(harness("conformance/share", f"--daemon={DAEMON}", workers, *cases))
+        yield replace(_sweep("sweep/few", *(f"--case={it}" for it in CI_SWEEP_CASES)), slots=1)
         yield from self._quick()
         seeds = python("ticketing_sim", f"--seeds={CI_SEEDS}", "--engine", self._engines())
         yield _in_lockstep(Part("sim/few", [seeds], self._with_table("server/sim"), slots=CORES))
@@ -210,7 +234,8 @@ class Levels:
         yield from (part for part in rest if part.name not in IN_OTHER_PARTS)
 
     def bugs(self) -> Iterator[Part]:
-        """Fuzzing, and the checks that the cases and the simulator find deliberate bugs."""
+        """Fuzzing, failed system calls, and the checks that the tests find deliberate bugs."""
+        yield _sweep("sweep/all")
         yield Part("mutants", [python("tools.mutants")], slots=CORES, builds=frozenset(["python"]))
         yield Part("sim/bugs", [python("ticketing_sim", "--bugs")], SIMULATOR, slots=CORES)
         yield _rust_simulation("sim/bugs-in-lockstep", ("--bugs", "--lockstep"))
