@@ -79,7 +79,8 @@ impl NodeDriver {
         if is_new {
             watch.log_new_directory(&mut node);
         }
-        let counts = NodeCounts::new(store.reader().wal_bytes()?, space.left());
+        let wal_bytes = store.reader().wal_bytes().map_err(|error| failure(path, error.into()))?;
+        let counts = NodeCounts::new(wal_bytes, space.left());
         let (sender, events) = channel();
         let (reader, inbox) = (store.reader().clone(), Inbox(sender, waker));
         let writer = Writer::start(store, is_gone, space.clone(), {
