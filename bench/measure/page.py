@@ -22,7 +22,7 @@ PAGE = chart.RESULTS.relative_to(ROOT)
 README = Path("README.md")
 #: The tables that may come from a run of their own. All others share one description of the
 #: machine, and the README's claims and chart draw on them, so they are published together.
-SEPARATE = ("memory", "disk", "herd")
+SEPARATE = ("memory", "disk", "herd", "clients", "command")
 
 
 @dataclass
