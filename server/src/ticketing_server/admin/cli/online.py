@@ -21,8 +21,11 @@ from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.driver.log import readable
 
 PAGE_MAX = 5_000
-_RELEASES_AT_ONCE = 16
-"""Releases that are sent together can share a disk sync."""
+_RELEASES_AT_ONCE = 8
+"""Releases that are sent together can share a disk sync.
+
+The server refuses a 17th call on a connection, and gRPC may still count those just answered.
+"""
 _TICKETS_SHOWN = 20
 _LISTING_TIMEOUT_S = 60.0
 _SNAPSHOT_TIMEOUT_S = 600.0
