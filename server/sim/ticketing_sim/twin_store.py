@@ -18,6 +18,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 import ticketing_native
 from ticketing_server.cluster.successor import stored_succession
+from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import Directory, UnusableDirectory
 from ticketing_server.storage.stop_files import refuse_if_stopped
 from ticketing_server.storage.store import DEFAULT_SIZES, Opened, Sizes, Store
@@ -178,13 +179,14 @@ class TwinStore(Store):
 
     @classmethod
     def open(
-        cls, directory: Directory, entropy: Iterator[int], sizes: Sizes = DEFAULT_SIZES
-    ) -> Opened:
+        cls, directory: Directory, entropy: Iterator[int], sizes: Sizes = DEFAULT_SIZES,
+        check: Callable[[Restored, bytes | None], None] = lambda restored, file: None,
+    ) -> Opened:  # fmt: skip
         """Open both stores. They must recover the same state, or refuse with the same message."""
         twins, (numbers, again) = Twins(directory), tee(entropy)
         ours, theirs = twins.run(
             "open",
-            partial(super().open, twins.for_python, numbers, sizes),
+            partial(super().open, twins.for_python, numbers, sizes, check),
             partial(ticketing_native.Store.open, twins.for_rust, again, sizes),
         )
         expect_equal("open", ours[1:], theirs[1:])

@@ -26,7 +26,7 @@ def test_only_a_refused_connection_means_that_no_server_listens(
         raise error
 
     monkeypatch.setattr(over_grpc, "_probe", fail)
-    text = str(over_grpc._unreachable(Target(Address("127.0.0.1", 1)), "failed to connect"))
+    text = str(over_grpc._unreachable(Target(Address("127.0.0.1", 1)), None, "failed to connect"))
     assert f"({error.strerror})" in text
     assert "start the server" not in text
 
@@ -61,12 +61,12 @@ def test_an_error_of_the_system_is_no_bug_and_no_taken_port(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fail(*arguments: object) -> None:
-        raise OSError(errno.EMFILE, "Too many open files")
+        raise OSError(errno.ENOMEM, "Cannot allocate memory")
 
     monkeypatch.setattr(serve.Server, "prepare", fail)
     assert cli.main(["--check", "--listen", "127.0.0.1:0"]) == 1
     monkeypatch.setattr(over_grpc, "_credentials", fail)
     assert main(["status", "--tls"]) == 1
     said = capsys.readouterr().err
-    assert said.count("the operating system reports an error: [Errno 24] Too many open") == 2
+    assert said.count("the operating system reports an error: [Errno 12] Cannot allocate") == 2
     assert "bug" not in said

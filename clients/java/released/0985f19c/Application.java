@@ -9,7 +9,11 @@ public class Application {
         var errors = new CopyOnWriteArrayList<Object>();
         Consumer<Object> hook = errors::add;
         var forever = ChronoUnit.FOREVER.getDuration();
-        var builder = TicketingClient.builder().onFatalError(hook).connectFor(forever).replyTimeout(forever);
+        var builder =
+                TicketingClient.builder()
+                        .onFatalError(hook)
+                        .connectFor(forever)
+                        .replyTimeout(forever);
         try (var client = builder.keyPrefix("0985f19c/").build();
                 var ticket = client.acquire("job")) {
             assert client.inspect("job").holders().get(0).token() == ticket.token();

@@ -9,8 +9,6 @@ restarts.
 from __future__ import annotations
 
 import errno
-import os
-import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -108,7 +106,7 @@ class Store:
 
         The hook returns a function that waits for the task to finish.
         """
-        self.room: Callable[[], int] = lambda: sys.maxsize
+        self.room: Callable[[], int] = lambda: sizes.largest
         """A hook that returns the size of the largest segment that may be prepared."""
         self.outwait: Callable[[OSError], bool] = lambda _: False
         """A hook for errors with a file that nothing refers to yet, but that a write needs.
@@ -449,7 +447,7 @@ class Store:
     def _prepare(self) -> None:
         """Create the next segment, falling back to the minimum size if disk space is short."""
         try:
-            shortage, room = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)), self.room()
+            shortage, room = OSError(errno.ENOSPC, "No space left on device"), self.room()
             for size in sorted({self._next_bytes(), self._sizes.first}, reverse=True):
                 try:
                     if size <= room:
