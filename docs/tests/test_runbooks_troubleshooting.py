@@ -116,6 +116,8 @@ def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None
     for driver in ("src/ticketing_server/driver/*.py", "engine/ticketingd/src/driver/*.rs"):
         assert any('"snapshot_failed"' in it.read_text() for it in ROOT.glob(f"server/{driver}"))
     reader.understands("snapshot_failed")
+    # ticketingd's test_few_descriptors.py and test_few_threads.py cause these in both servers.
+    reader.understands("Too many open files", "TasksMax")
     reader.get(server, "/metrics")
     server.run("rm -r /var/lib/ticketing")
     eventually(lambda: "deleted" in reader.get(server, "/readyz"), "the page gives the reason")

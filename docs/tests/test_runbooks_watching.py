@@ -152,3 +152,5 @@ def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> No
     reader.saw("".join(each.log for each in machines))
     # test_runbooks_daemon.py has a cluster with both servers.
     reader.understands("version_3_peer", "ticketingd")
+    # ticketingd's test_disk_space.py makes a leader's log unreadable.
+    reader.understands("log_unreadable")
