@@ -45,6 +45,7 @@ pub mod fields;
 #[rustfmt::skip]
 pub mod formats_gen;
 mod frames;
+pub mod json;
 pub mod log;
 pub mod peers;
 pub mod raft;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt::{Display, Write};
 use std::time::SystemTime;
 
+use crate::json::{Json, Object, Raw};
 use crate::SECOND;
 
 const BURST_LINES: u64 = 20;
@@ -52,16 +53,6 @@ impl Value {
         Value::List(items.into_iter().map(|item| item.to_string().into()).collect())
     }
 
-    fn as_json(&self) -> String {
-        let quoted = |text: &Vec<u8>| format!("\"{}\"", json_word(text));
-        match self {
-            Value::Plain(text) => text.clone(),
-            Value::Null => "null".into(),
-            Value::Text(text) => quoted(text),
-            Value::List(items) => format!("[{}]", items.iter().map(quoted).collect::<Vec<_>>().join(", ")),
-        }
-    }
-
     fn as_text(&self) -> String {
         let shown = match self {
             Value::Plain(text) => text.clone(),
@@ -75,6 +66,17 @@ impl Value {
             _ if shown.is_empty() => "-".into(),
             _ if shown.contains(char::is_whitespace) => format!("\"{shown}\""),
             _ => shown,
+        }
+    }
+}
+
+impl Json for Value {
+    fn write(&self, out: &mut String) {
+        match self {
+            Value::Plain(text) => Raw(text).write(out),
+            Value::Null => Raw("null").write(out),
+            Value::Text(text) => json_word(text).write(out),
+            Value::List(items) => Vec::from_iter(items.iter().map(|item| json_word(item))).write(out),
         }
     }
 }
@@ -152,10 +154,8 @@ impl Log {
         let show = if self.is_json { json_word } else { |word: &[u8]| escaped(word, |_, letter| is_hidden(letter)) };
         let text = text.split_whitespace().map(|word| show(word.as_bytes())).collect::<Vec<_>>().join(" ");
         let line = if self.is_json {
-            let pairs = fields.iter().map(|(name, value)| format!(", \"{name}\": {}", value.as_json()));
-            let pairs = pairs.chain((!text.is_empty()).then(|| format!(", \"text\": \"{text}\"")));
-            let pairs = pairs.collect::<Vec<_>>().concat();
-            format!("{{\"time\": \"{time}\", \"level\": \"{level}\", \"event\": \"{event}\"{pairs}}}\n")
+            let start = Object::new().with("time", time.to_string()).with("level", level).with("event", event);
+            format!("{}\n", &*start.with_all(fields).with_all((!text.is_empty()).then_some(("text", text))))
         } else {
             let pairs = fields.iter().map(|(name, value)| format!(" {name}={}", value.as_text()));
             let pairs = pairs.chain((!text.is_empty()).then(|| format!(": {text}")));
@@ -213,7 +213,7 @@ pub fn readable(key: &[u8]) -> String {
 }
 
 fn json_word(data: &[u8]) -> String {
-    escaped(data, |_, letter| !letter.is_ascii_graphic() || "\"\\".contains(letter)).replace('\\', "\\\\")
+    escaped(data, |_, letter| !letter.is_ascii_graphic() || "\"\\".contains(letter))
 }
 
 #[cfg(test)]

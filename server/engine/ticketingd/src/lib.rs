@@ -13,7 +13,6 @@ pub mod cli;
 pub mod console;
 pub mod driver;
 pub mod http;
-mod json;
 mod metrics;
 pub mod settings;
 mod status;

@@ -2,10 +2,10 @@
 
 use prost::Message;
 use ticketing_node::cluster::values::File;
+use ticketing_node::json::Object;
 
 use super::messages_gen::{AppliedState, TakeSnapshotResponse};
 use super::Refusal;
-use crate::json;
 
 pub const UNARY: &str = "application/proto";
 pub const STREAM: &str = "application/connect+proto";
@@ -64,7 +64,7 @@ impl Response {
         if !is_stream {
             return Response::http_error(refusal.code.in_connect().1, refusal);
         }
-        let end = format!("{{\"error\":{}}}", json(refusal));
+        let end = Object::compact().with("error", json(refusal));
         Response::new("200 OK", STREAM, &envelope(END_OF_STREAM, end.as_bytes(), 0), true)
     }
 
@@ -107,6 +107,6 @@ fn envelope(flags: u8, start: &[u8], more_bytes: usize) -> Vec<u8> {
     [&[flags][..], &((start.len() + more_bytes) as u32).to_be_bytes(), start].concat()
 }
 
-fn json(refusal: &Refusal) -> String {
-    format!("{{\"code\":\"{}\",\"message\":{}}}", refusal.code.in_connect().0, json::text(&refusal.text))
+fn json(refusal: &Refusal) -> Object {
+    Object::compact().with("code", refusal.code.in_connect().0).with("message", &refusal.text)
 }

@@ -3,11 +3,10 @@
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 
+use ticketing_node::json::Object;
 use ticketing_node::SECOND;
 use ticketing_table::counts::BOUNDS_NS;
 use ticketing_table::table::Table;
-
-use crate::json::{list, object, or_null};
 
 pub const INTERVAL_NS: u64 = 5 * SECOND;
 /// Enough for 15 minutes.
@@ -28,7 +27,7 @@ struct Sample {
 #[derive(Default)]
 pub struct History {
     samples: VecDeque<Sample>,
-    json: OnceCell<String>,
+    json: OnceCell<Object>,
 }
 
 impl History {
@@ -49,18 +48,17 @@ impl History {
     }
 
     /// Return one list per series, oldest first. A value is null if nobody waited, or if the counters were reset.
-    pub fn json(&self) -> &str {
-        let series = |value: &dyn Fn(usize) -> Option<f64>| list((1..self.samples.len()).map(value).map(or_null));
+    pub fn json(&self) -> &Object {
+        let series = |value: &dyn Fn(usize) -> Option<f64>| Vec::from_iter((1..self.samples.len()).map(value));
         self.json.get_or_init(|| {
-            object([
-                ("interval_s", (INTERVAL_NS / SECOND).to_string()),
-                ("requests_per_s", series(&|at| self.rate(at, |it| it.requests))),
-                ("grants_per_s", series(&|at| self.rate(at, |it| it.grants))),
-                ("tickets", series(&|at| Some(self.samples[at].tickets as f64))),
-                ("waiters", series(&|at| Some(self.samples[at].waiters as f64))),
-                ("wait_p50_s", series(&|at| self.wait(at, 0.5))),
-                ("wait_p99_s", series(&|at| self.wait(at, 0.99))),
-            ])
+            Object::new()
+                .with("interval_s", INTERVAL_NS / SECOND)
+                .with("requests_per_s", series(&|at| self.rate(at, |it| it.requests)))
+                .with("grants_per_s", series(&|at| self.rate(at, |it| it.grants)))
+                .with("tickets", series(&|at| Some(self.samples[at].tickets as f64)))
+                .with("waiters", series(&|at| Some(self.samples[at].waiters as f64)))
+                .with("wait_p50_s", series(&|at| self.wait(at, 0.5)))
+                .with("wait_p99_s", series(&|at| self.wait(at, 0.99)))
         })
     }
 
@@ -105,7 +103,7 @@ mod tests {
             assert!(history.json().contains("\"tickets\": []") == (at == 0));
         }
         for series in ["\"requests_per_s\": [10.2, 0, null]", "p50_s\": [null, 1.75, null]", "[null, 2.485, null]"] {
-            assert!(history.json().contains(series), "{}", history.json());
+            assert!(history.json().contains(series), "{}", &**history.json());
         }
         (4..1000).for_each(|at| history.add(&table, at * INTERVAL_NS));
         assert_eq!((history.samples.len() as u64 - 1) * INTERVAL_NS, 15 * 60 * SECOND);

@@ -2,6 +2,7 @@
 
 use ticketing_node::dispatcher::Mode;
 use ticketing_node::fields::hex;
+use ticketing_node::json::Object;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::MS;
 
@@ -14,7 +15,6 @@ use crate::admin::calls::Host;
 use crate::admin::messages_gen::Waiter;
 use crate::admin::walk::{scan, Page, Walk};
 use crate::driver::core::Core;
-use crate::json::{list, object, or_null, text, Fields};
 use crate::status;
 
 const WAITERS_PER_PAGE: u32 = 100;
@@ -99,7 +99,7 @@ impl Running {
     }
 
     /// Do a bounded amount of work, and return the answer once it is complete.
-    pub fn step(&mut self, host: &Host<impl Core>, history: &History, actions_off: &str) -> Option<Fields> {
+    pub fn step(&mut self, host: &Host<impl Core>, history: &History, actions_off: &str) -> Option<Object> {
         let (core, table) = (&*host.core, host.core.view().table());
         match self {
             Running::Overview { cursor, longest_queue } => {
@@ -126,69 +126,59 @@ impl Running {
     }
 }
 
-fn overview(host: &Host<impl Core>, longest_queue: usize, history: &History, actions_off: &str) -> Fields {
+fn overview(host: &Host<impl Core>, longest_queue: usize, history: &History, actions_off: &str) -> Object {
     let (core, table, (level, sentence)) = (&*host.core, host.core.view().table(), health(host));
     let oldest = table.waiters.get(table.line.first).map(|_| answers::waiter(core, table.line.first, host.now));
     let syncs = core.node().map(|driver| &driver.counts.fsyncs);
-    let mut fields = status::summary(core, longest_queue, host.uptime_ns, host.loop_lag_ns, host.now);
-    fields.extend([
-        ("health", object([("level", text(level)), ("text", text(&sentence))])),
-        ("knows_clients", status::knows_clients(core).to_string()),
-        ("actions_off", text(actions_off)),
-        ("oldest_waiter", or_null(oldest.as_ref().map(status::waiter))),
-        ("sync_p99_s", or_null(syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)))),
-        ("history", history.json().into()),
-    ]);
-    fields
+    status::summary(core, longest_queue, host.uptime_ns, host.loop_lag_ns, host.now)
+        .with("health", Object::new().with("level", level).with("text", sentence))
+        .with("knows_clients", status::knows_clients(core))
+        .with("actions_off", actions_off)
+        .with("oldest_waiter", oldest.as_ref().map(status::waiter))
+        .with("sync_p99_s", syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)))
+        .with("history", history.json())
 }
 
-fn keys(host: &Host<impl Core>, search: &mut Search) -> Fields {
+fn keys(host: &Host<impl Core>, search: &mut Search) -> Object {
     let (table, (mut keys, after)) = (host.core.view().table(), search.take_page());
     keys.retain(|key| table.keys.get(table.keys.find(key)).is_some());
-    vec![
-        ("keys", list(keys.iter().map(|key| object(row(host, key))))),
-        ("exact", keys.contains(&search.text).to_string()),
-        ("matching", search.matching.to_string()),
-        ("passed", search.passed.to_string()),
-        ("after", or_null(after.map(|(rank, key)| text(&format!("{}:{}", -rank, hex(&key)))))),
-    ]
+    Object::new()
+        .with("keys", Vec::from_iter(keys.iter().map(|key| row(host, key))))
+        .with("exact", keys.contains(&search.text))
+        .with("matching", search.matching)
+        .with("passed", search.passed)
+        .with("after", after.map(|(rank, key)| format!("{}:{}", -rank, hex(&key))))
 }
 
-fn one_key(host: &Host<impl Core>, key: &[u8], (queue, after): Page<Waiter>, holders_after: u64) -> Fields {
+fn one_key(host: &Host<impl Core>, key: &[u8], (queue, after): Page<Waiter>, holders_after: u64) -> Object {
     let table = host.core.view().table();
     let (_, mut rest) = table.holders_of(table.keys.find(key), holders_after);
     let holders = Vec::from_iter(rest.by_ref().take(HOLDERS_PER_PAGE));
     let last_token = rest.next().and(holders.last()).map(|&number| table.tickets[number].token);
-    let mut fields = row(host, key);
-    fields.extend([
-        ("queue", list(queue.iter().map(status::waiter))),
-        ("after", or_null(after)),
-        ("holders", list(holders.into_iter().map(|number| ticket(host, number)))),
-        ("holders_after", or_null(last_token.map(|token| text(&token.to_string())))),
-    ]);
-    fields
+    row(host, key)
+        .with("queue", Vec::from_iter(queue.iter().map(status::waiter)))
+        .with("after", after)
+        .with("holders", Vec::from_iter(holders.into_iter().map(|number| ticket(host, number))))
+        .with("holders_after", last_token.map(|token| token.to_string()))
 }
 
-fn row(host: &Host<impl Core>, key: &[u8]) -> Fields {
+fn row(host: &Host<impl Core>, key: &[u8]) -> Object {
     let (table, now) = (host.core.view().table(), host.core.view().mode.table_time(host.now));
     let slot = table.keys.find(key);
     let ((holder_count, mut holders), queue) = (table.holders_of(slot, 0), queue_of(table, slot));
     let oldest = holders.next();
     let limit = oldest.map(|number| table.holders_with(number).map_or(1, |holders| holders.limit().into()));
-    let [limit, shared] = status::limit_fields(limit);
     let first = queue.and_then(|queue| table.waiters.get(queue.first()));
-    vec![
-        ("key", status::escaped(key)),
-        ("ticket", or_null(oldest.map(|number| ticket(host, number)))),
-        ("holder_count", holder_count.to_string()),
-        limit,
-        shared,
-        ("waiters", queue.map_or(0, |queue| queue.len()).to_string()),
-        ("waiters_detached", queue.map_or(0, |queue| queue.detached).to_string()),
-        ("waited_s", or_null(first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)))),
-    ]
+    let held = Object::new()
+        .with("key", status::escaped(key))
+        .with("ticket", oldest.map(|number| ticket(host, number)))
+        .with("holder_count", holder_count);
+    status::with_limit(held, limit)
+        .with("waiters", queue.map_or(0, |queue| queue.len()))
+        .with("waiters_detached", queue.map_or(0, |queue| queue.detached))
+        .with("waited_s", first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)))
 }
 
-fn ticket(host: &Host<impl Core>, number: u32) -> String {
+fn ticket(host: &Host<impl Core>, number: u32) -> Object {
     status::ticket(&answers::ticket(host.core, number, host.now), status::knows_clients(host.core))
 }

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use ticketing_node::json::Object;
 use ticketing_table::table::MS;
 
 use super::core::Core;
@@ -14,7 +15,6 @@ use crate::console::actions::{Action, ACTIONS_OFF};
 use crate::console::history::{History, INTERVAL_NS};
 use crate::console::queries::{Query, Running};
 use crate::http::{Request, BAD_REQUEST, JSON, OK, TEXT};
-use crate::json::{object, Fields};
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::values::Address;
 use crate::status::seconds;
@@ -31,7 +31,7 @@ pub enum Work {
 
 struct Answer {
     query: Query,
-    fields: Fields,
+    fields: Object,
     made_ns: u64,
     until_ns: u64,
 }
@@ -104,9 +104,8 @@ impl Console {
             Work::Query(query) => {
                 if let Some(answer) = self.answers.iter().find(|answer| answer.query == *query) {
                     let age = ("age_s", seconds((host.now - answer.made_ns) / MS));
-                    let fields =
-                        answer.fields.iter().cloned().chain(matches!(query, Query::Keys { .. }).then_some(age));
-                    return Some(request.response(OK, JSON, &object(fields)));
+                    let fields = answer.fields.clone().with_all(matches!(query, Query::Keys { .. }).then_some(age));
+                    return Some(request.response(OK, JSON, &fields));
                 }
                 self.running.get_or_insert_with(|| (query.clone(), Running::new(query.clone(), host.core), 0));
                 self.due_ns = self.due_ns.min(self.slice_at_ns);

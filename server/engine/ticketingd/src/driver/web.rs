@@ -24,6 +24,7 @@ use crate::console::queries::Query;
 use crate::http::{self, Asker, Denial, Guarded, Guards, Page, Request, BAD_REQUEST, JSON, OK, TEXT};
 use crate::metrics::{self, Process};
 use crate::settings::Settings;
+use crate::status;
 
 /// Above this number the oldest connection is closed, so that idle ones can't block a probe.
 const CONNECTIONS_MAX: usize = 64;
@@ -219,7 +220,7 @@ impl Web {
                 (_, Err(denial)) => request.response(denial.status, TEXT, &denial.text),
                 (Guarded::Status, _) => {
                     let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
-                    let text = self.status.get(now, || crate::status::page(core, uptime_ns, loop_lag_ns, now));
+                    let text = self.status.get(now, || status::page(core, uptime_ns, loop_lag_ns, now).to_string());
                     request.response(OK, JSON, text)
                 }
                 (Guarded::Asset(asset), _) => request.asset(asset),
