@@ -130,6 +130,6 @@ pub fn open_result<T>(py: Python<'_>, result: Result<T, OpenError>) -> PyResult<
     let unusable = class!(py, "storage.directory", UnusableDirectory);
     result.map_err(|error| match error {
         OpenError::Unusable(text) => PyErr::from_type(unusable.clone(), text),
-        OpenError::Io(error) => io_error(error),
+        OpenError::Inaccessible(error) | OpenError::Io(error) => io_error(error),
     })
 }

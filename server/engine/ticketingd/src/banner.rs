@@ -5,9 +5,9 @@ use std::path::Path;
 
 use ticketing_node::log::{Level, Value};
 
-use crate::cli::Failure;
 use crate::driver::core::Core;
 use crate::driver::Server;
+use crate::failure::Failure;
 use crate::settings::values::{show_duration, Address};
 use crate::settings::Settings;
 use crate::VERSION;
@@ -33,7 +33,8 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             .chain(settings.cluster.iter().map(|cluster| format!("slot={}\n", cluster.slot)));
         write_whole(path, &format!("url={url}\n{}mode={mode}\npid={}\n", joined(lines, ""), std::process::id()))
             .map_err(|error| {
-                format!("--ready-file must be a file that the server can write (got {path:?}: {error})")
+                let text = format!("--ready-file must be a file that the server can write (got {path:?}: {error})");
+                Failure::caused_by(&error, Failure::Settings, text)
             })?;
     }
     let names = settings.access.secrets.iter().map(|secret| &secret.name);

@@ -13,7 +13,8 @@ use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 use crate::banner::{announce, joined};
 use crate::driver::core::Core;
 use crate::driver::signals::{self, Signals};
-use crate::driver::{memory, open_node, shortage, system, threads, Server};
+use crate::driver::{memory, open_node, system, threads, Server};
+use crate::failure::Failure;
 use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
 use crate::settings::values::{show_duration, Address};
@@ -25,9 +26,6 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long admin calls may go on after the last client has left.
 const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
-pub const EXIT_DATA_DIR: u8 = 4;
-pub const EXIT_DISK: u8 = 5;
-const EXIT_SHORTAGE: u8 = 6;
 const USAGE: &str = "\
 usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
        ticketingd secret | certificates DIR --host HOST ... | health | --version
@@ -49,46 +47,6 @@ Exit codes: 0 graceful shutdown, 1 bug, 2 wrong settings, 3 can't listen, 4 unus
 5 disk error, 6 too few threads or file descriptors to start.
 ";
 
-/// The reason why the command fails, as a sentence for the operator.
-#[derive(Debug)]
-pub enum Failure {
-    Other(String),
-    Settings(String),
-    Bind(String),
-    DataDir(String),
-    Disk(String),
-    /// The log already has the reason for this exit code.
-    Logged(u8),
-    Shortage(String),
-}
-
-impl Failure {
-    /// Put the blame on a shortage if there is one, because a supervisor may then try again.
-    fn or_shortage(self) -> Self {
-        use Failure::{Bind, DataDir, Disk, Other, Settings};
-        let (Other(text) | Settings(text) | Bind(text) | DataDir(text) | Disk(text)) = &self else { return self };
-        shortage::in_failure(text).map_or(self, Failure::Shortage)
-    }
-}
-
-impl From<String> for Failure {
-    fn from(text: String) -> Self {
-        Failure::Settings(text)
-    }
-}
-
-impl From<lexopt::Error> for Failure {
-    fn from(error: lexopt::Error) -> Self {
-        Failure::Settings(format!("{error}\n  try: ticketingd --help"))
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        Failure::Other(format!("the operating system reports an error: {error}"))
-    }
-}
-
 #[derive(PartialEq)]
 enum Action {
     Serve,
@@ -104,16 +62,7 @@ pub fn main() -> ExitCode {
         threads::end_log(format!("ticketingd: this is a bug, please report it:\n{panic}\n"));
         std::process::exit(1);
     }));
-    let (code, text) = match run() {
-        Ok(()) => (0, String::new()),
-        Err(Failure::Other(text)) => (1, text),
-        Err(Failure::Settings(text)) => (2, text),
-        Err(Failure::Bind(text)) => (3, text),
-        Err(Failure::DataDir(text)) => (EXIT_DATA_DIR, text),
-        Err(Failure::Disk(text)) => (EXIT_DISK, text),
-        Err(Failure::Shortage(text)) => (EXIT_SHORTAGE, text),
-        Err(Failure::Logged(code)) => (code, String::new()),
-    };
+    let (code, text) = run().map_or_else(Failure::into_exit, |()| (0, String::new()));
     threads::end_log(if text.is_empty() { text } else { format!("ticketingd: {text}\n") });
     ExitCode::from(code)
 }
@@ -145,7 +94,7 @@ fn run() -> Result<(), Failure> {
     if action == Action::Health {
         return health(&given);
     }
-    start(&given, action).map_err(Failure::or_shortage)
+    start(&given, action)
 }
 
 fn start(given: &Given, action: Action) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ mod certificates;
 pub mod cli;
 pub mod console;
 pub mod driver;
+pub mod failure;
 pub mod http;
 mod metrics;
 pub mod settings;

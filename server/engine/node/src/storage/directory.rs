@@ -19,6 +19,8 @@ pub const KEEP_NEWER: &str = "Start the newer release again, and keep this direc
 pub enum OpenError {
     /// The text says why, and what to do about it.
     Unusable(String),
+    /// The directory itself can't be created or opened.
+    Inaccessible(io::Error),
     Io(io::Error),
 }
 

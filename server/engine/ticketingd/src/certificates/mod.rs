@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use lexopt::{Arg, ValueExt};
 
 use self::authority::{Authority, Credential, Host};
-use crate::cli::Failure;
+use crate::failure::Failure;
 use crate::settings::as_written::{check_expanded, trimmed};
 
 const USAGE: &str = "\
@@ -39,12 +39,11 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
         let text = "certificates needs a directory and --host\n  try: ticketingd certificates certs --host localhost";
         return Err(Failure::Settings(text.into()));
     };
-    let hosts = names.iter().map(|name| Host::parse(name)).collect::<Result<Vec<_>, _>>()?;
-    check_expanded(&folder.to_string_lossy())?;
-    check_files(&folder, renews)?;
+    let hosts = names.iter().map(|name| Host::parse(name)).collect::<Result<Vec<_>, _>>().map_err(Failure::Settings)?;
+    check_expanded(&folder.to_string_lossy()).and_then(|()| check_files(&folder, renews)).map_err(Failure::Settings)?;
     let mut made = Vec::new();
     let authority = if renews {
-        Authority::load(&folder.join("ca.pem"), &folder.join("ca.key"))?
+        Authority::load(&folder.join("ca.pem"), &folder.join("ca.key")).map_err(Failure::Settings)?
     } else {
         let (authority, own) = Authority::new("Ticketing ca");
         made.push(("ca", own));
@@ -54,7 +53,7 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
     let end = server.end.min(authority.end);
     made.push(("server", server));
     made.push(("client", authority.issue("Ticketing client", &[])));
-    save(&folder, &made)?;
+    save(&folder, &made).map_err(Failure::Settings)?;
     let date = &humantime::format_rfc3339_seconds(end).to_string()[.."YYYY-MM-DD".len()];
     if end == authority.end {
         let verb = if end < SystemTime::now() { "expired" } else { "expires" };

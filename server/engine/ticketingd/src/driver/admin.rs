@@ -22,6 +22,7 @@ use crate::admin::guard::Guard;
 use crate::admin::messages_gen::Method;
 use crate::admin::request::{Denial, Peer, Reader, Request};
 use crate::admin::response::Response;
+use crate::failure::Failure;
 use crate::settings::admin::AdminSettings;
 use crate::settings::tls::certificate::Certificate;
 use crate::settings::tls::{explain, Configs};
@@ -121,7 +122,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    pub fn listen(settings: &AdminSettings, tls: Option<Arc<Configs>>) -> Result<Self, String> {
+    pub fn listen(settings: &AdminSettings, tls: Option<Arc<Configs>>) -> Result<Self, Failure> {
         Ok(Admin {
             listeners: Listener::bind_all_private("--admin-listen", &settings.listen)?,
             guard: Guard::new(&settings.secrets, &machine_name()),

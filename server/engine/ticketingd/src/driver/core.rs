@@ -4,7 +4,7 @@ use ticketing_node::dispatcher::{Dispatcher, Memory, Mode};
 
 use super::node_driver::NodeDriver;
 use super::socket::Socket;
-use crate::cli::Failure;
+use crate::failure::Failure;
 
 /// The core of memory mode.
 pub type InMemory = Dispatcher<Socket, Memory>;

@@ -9,6 +9,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::shortage;
 use super::socket::Stream;
+use crate::failure::{lacks_descriptors, Failure};
 use crate::settings::values::Address;
 
 const TRY_PORT_0: &str = "\n  port 0 picks a free port";
@@ -36,26 +37,26 @@ pub struct Accepted {
 }
 
 fn lacks_ipv6() -> bool {
-    Socket::new(Domain::IPV6, Type::STREAM, None).is_err_and(|error| !shortage::is_of_descriptors(&error))
+    Socket::new(Domain::IPV6, Type::STREAM, None).is_err_and(|error| !lacks_descriptors(&error))
 }
 
 impl Listener {
     /// Listen on every address that each host name resolves to. An error names `flag`.
-    pub fn bind_all(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
+    pub fn bind_all(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, Failure> {
         Listener::bind_each(flag, addresses, false, TRY_PORT_0)
     }
 
     /// Like `bind_all`, for addresses that other nodes must know in advance. An error doesn't suggest port 0.
-    pub fn bind_published(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
+    pub fn bind_published(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, Failure> {
         Listener::bind_each(flag, addresses, false, "")
     }
 
     /// Like `bind_all`, but only the server's user can open a Unix socket.
-    pub fn bind_all_private(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, String> {
+    pub fn bind_all_private(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, Failure> {
         Listener::bind_each(flag, addresses, true, TRY_PORT_0)
     }
 
-    fn bind_each(flag: &str, addresses: &[Address], is_private: bool, advice: &str) -> Result<Vec<Listener>, String> {
+    fn bind_each(flag: &str, addresses: &[Address], is_private: bool, advice: &str) -> Result<Vec<Listener>, Failure> {
         let mut listeners = Vec::new();
         for address in addresses {
             // `0.0.0.0:PORT,[::]:PORT` asks for every interface, also of a kernel without IPv6.
@@ -66,7 +67,8 @@ impl Listener {
             }
             listeners.extend(Listener::bind(address, is_private).map_err(|error| {
                 let is_taken = error.kind() == ErrorKind::AddrInUse && !address.is_unix();
-                format!("{flag} {address}: {error}{}", if is_taken { advice } else { "" })
+                let advice = if is_taken { advice } else { "" };
+                Failure::caused_by(&error, Failure::Bind, format!("{flag} {address}: {error}{advice}"))
             })?);
         }
         Ok(listeners)

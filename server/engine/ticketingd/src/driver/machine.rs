@@ -20,9 +20,9 @@ use ticketing_node::storage::stop_files::StopFile;
 
 use super::disk::writer::{self, Job, Writer};
 use super::peers::Peers;
-use super::shortage;
 use super::system::{self, clock_ns};
 use super::threads::Worker;
+use crate::failure::lacks_descriptors;
 
 /// How often a read is tried again while there is no descriptor for it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -162,7 +162,7 @@ impl Machine for RealMachine {
         let inbox = self.inbox.clone();
         self.read_on(&self.reading, move |reader| loop {
             match reader.read_entries(first, last, PIECE_BYTES) {
-                Err(error) if shortage::is_of_descriptors(&error) => inbox.put(Event::EntriesDelayed(error)),
+                Err(error) if lacks_descriptors(&error) => inbox.put(Event::EntriesDelayed(error)),
                 result => return Event::EntriesRead(first, result.map_err(|error| explain(&error))),
             }
             std::thread::sleep(RETRY_INTERVAL);

@@ -49,7 +49,7 @@ use self::source::Source;
 use self::system::clock_ns;
 use self::watch::{Update, Watcher};
 use self::web::Web;
-use crate::cli::Failure;
+use crate::failure::Failure;
 use crate::settings::tls::{explain, Configs, TlsFiles};
 use crate::settings::values::Address;
 use crate::settings::Settings;
@@ -119,7 +119,7 @@ impl<C: Core> Server<C> {
     /// Load the TLS files, create the core, and listen on all addresses.
     fn start(settings: &Settings, core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>) -> Result<Self, Failure> {
         let (mut pems, mut expiries) = (Vec::new(), Vec::new());
-        let mut load = |name, files: &Option<TlsFiles>| -> Result<_, String> {
+        let mut load = |name, files: &Option<TlsFiles>| -> Result<_, Failure> {
             let Some(files) = files else { return Ok(None) };
             let read = files.read()?;
             let mut tls = files.load(&read)?;
@@ -135,15 +135,15 @@ impl<C: Core> Server<C> {
         let mut core = core(waker.clone())?;
         core.dispatcher().has_input = Socket::has_input;
         let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
-        let peer_listeners = Listener::bind_published("--peer-listen", peer_listen).map_err(Failure::Bind)?;
+        let peer_listeners = Listener::bind_published("--peer-listen", peer_listen)?;
         let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
         if let Some((node, cluster)) = core.node_mut().zip(settings.cluster.as_ref()) {
             node.start_peers(cluster, peer_listeners, peer_tls, poll.registry().try_clone()?)?;
         }
         let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
-        let mut listeners = bind("--listen", &settings.listen).map_err(Failure::Bind)?;
+        let mut listeners = bind("--listen", &settings.listen)?;
         let mut web = Web::new(settings, &core);
-        web.listeners = Listener::bind_all("--http-listen", &settings.http_listen).map_err(Failure::Bind)?;
+        web.listeners = Listener::bind_all("--http-listen", &settings.http_listen)?;
         web.process.expiries = expiries;
         if let Some((peers, cluster)) = core.node_mut().and_then(NodeDriver::peers_mut).zip(settings.cluster.as_ref()) {
             let listening = web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
@@ -151,7 +151,7 @@ impl<C: Core> Server<C> {
         }
         let admin =
             (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls).map(Box::new));
-        let mut admin = admin.transpose().map_err(Failure::Bind)?;
+        let mut admin = admin.transpose()?;
         for listener in all_listeners(&mut listeners, &mut web, &mut admin) {
             poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
         }

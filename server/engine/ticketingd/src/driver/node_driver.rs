@@ -31,7 +31,7 @@ use super::snapshot_waiters::{SnapshotWaiters, Waiter};
 use super::socket::Socket;
 use super::system::clock_ns;
 use super::{disk, memory};
-use crate::cli::{Failure, EXIT_DATA_DIR, EXIT_DISK};
+use crate::failure::{Failure, EXIT_DATA_DIR, EXIT_DISK};
 use crate::metrics::node::NodeCounts;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::tls::Tls;

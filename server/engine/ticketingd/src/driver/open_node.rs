@@ -21,7 +21,7 @@ use ticketing_table::table::TABLE_VERSION;
 use super::disk::{self, nesting};
 use super::socket::Socket;
 use super::system::{clock_ns, random, unix_ms};
-use crate::cli::Failure;
+use crate::failure::Failure;
 use crate::settings::as_written::for_shell;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::permissions::{directory_obstacle, directory_problem};
@@ -167,12 +167,14 @@ pub fn check(settings: &Settings, path: &Path, log: &mut Log) -> Result<(), Fail
 
 /// Return how the command fails if the directory at `path` can't be opened.
 pub fn failure(path: &Path, error: OpenError) -> Failure {
-    let label = path.display();
-    match error {
-        OpenError::Unusable(text) => Failure::DataDir(text),
-        OpenError::Io(error) => match directory_problem(path, &error) {
-            Some(cause) => Failure::DataDir(format!("data directory {label} can't be used: {cause}")),
-            None => Failure::Disk(format!("data directory {label} can't be read or written: {}", explain(&error))),
-        },
+    let (error, problem) = match &error {
+        OpenError::Unusable(text) => return Failure::DataDir(text.clone()),
+        OpenError::Inaccessible(error) => (error, directory_problem(path, error).or_else(|| Some(explain(error)))),
+        OpenError::Io(error) => (error, directory_problem(path, error)),
+    };
+    let start = format!("data directory {} can't be", path.display());
+    match problem {
+        Some(problem) => Failure::caused_by(error, Failure::DataDir, format!("{start} used: {problem}")),
+        None => Failure::caused_by(error, Failure::Disk, format!("{start} read or written: {}", explain(error))),
     }
 }

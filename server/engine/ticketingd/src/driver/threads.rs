@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use mio::Waker;
 
-use super::shortage;
 use super::system::clock_ns;
 use super::watch::{Update, Watcher};
+use crate::failure::NoThread;
 
 /// Each stack counts in full against `ulimit -v` and `ulimit -d`.
 const STACK_BYTES: usize = 512 << 10;
@@ -30,7 +30,7 @@ static LOG: OnceLock<SyncSender<Line>> = OnceLock::new();
 /// Only call this while the server starts.
 pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     let builder = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
-    builder.spawn(run).map_err(|error| shortage::of_threads(&error))
+    builder.spawn(run).map_err(|error| io::Error::other(NoThread(error)))
 }
 
 /// A thread that runs jobs in order. It ends when its jobs are done and all clones are dropped.

@@ -8,6 +8,7 @@ use ticketing_node::SECOND;
 
 use crate::settings::access::{Access, Contents};
 use crate::settings::doors::Door;
+use crate::settings::error::Checked;
 use crate::settings::tls::certificate::Role;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
 
@@ -42,9 +43,6 @@ pub fn subject(file: &str) -> &'static str {
     }
 }
 
-/// A file's contents, or the reason why it can't be read.
-type Read<T> = Result<T, String>;
-
 /// What a file contained when it was last used, and when it was last looked at.
 struct Watched<T> {
     used: T,
@@ -72,14 +70,14 @@ impl<T: PartialEq> Watched<T> {
 struct DoorFile {
     door: Door,
     path: PathBuf,
-    watched: Watched<Read<Vec<Secret>>>,
+    watched: Watched<Checked<Vec<Secret>>>,
 }
 
 /// The TLS files of a port.
 struct PortFiles {
     name: &'static str,
     files: TlsFiles,
-    watched: Watched<Read<Pems>>,
+    watched: Watched<Checked<Pems>>,
     /// The roles that the port needs, but the chain in use doesn't allow.
     unfit: Vec<Role>,
 }
@@ -149,8 +147,11 @@ impl Watcher {
             // Whether a certificate is accepted may depend on the time.
             let is_retry = self.failing.get(name).is_some_and(|&(_, due_ns)| due_ns <= now);
             if let Some(found) = watched.look(files.read(), is_asked || is_retry) {
-                let loaded = found.as_ref().map_err(String::clone).and_then(|pems| files.reload(pems, unfit));
-                outcomes.push((name, loaded.map(|tls| updates.push(Update::Tls(name, tls))).err()));
+                let loaded = found.as_ref().map_err(Clone::clone).and_then(|pems| files.reload(pems, unfit));
+                outcomes.push((
+                    name,
+                    loaded.map(|tls| updates.push(Update::Tls(name, tls))).err().map(|why| why.to_string()),
+                ));
             }
         }
         // The metric changes first, so that it is right for whoever has seen the log line.
@@ -174,14 +175,14 @@ impl Watcher {
         let (access, known) = (&self.in_use, &self.in_use.privileged[door as usize]);
         let found = door.read(path).and_then(|found| {
             let added = found.iter().filter(|new| known.iter().all(|old| old.value != new.value));
-            access.check_apart(door, &Vec::from_iter(added.cloned())).map(|()| found)
+            Ok(access.check_apart(door, &Vec::from_iter(added.cloned())).map(|()| found)?)
         });
         let problem = match watched.look(found, is_asked)? {
             Ok(found) => {
                 self.in_use.privileged[door as usize].clone_from(found);
                 updates.push(Update::Privileged(door, found.clone()));
                 if self.failing.contains_key(ACCESS_FILES[1]) {
-                    self.contents.used.1 = Err(String::new());
+                    self.contents.used.1 = Err(String::new().into());
                 }
                 None
             }

@@ -7,6 +7,7 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
 use super::doors::{Door, Privileged};
+use super::error::Checked;
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
 use super::secrets;
 
@@ -32,7 +33,7 @@ pub struct Access {
 }
 
 /// What the secret file and the access file contain.
-pub type Contents = (Parsed<Vec<Secret>>, Parsed<Vec<Rule>>);
+pub type Contents = (Checked<Vec<Secret>>, Checked<Vec<Rule>>);
 
 impl Access {
     /// Give each secret the prefix from its rule, or None if it has no rule.
@@ -85,7 +86,7 @@ impl Access {
     /// Unless both are good, access can only shrink, so that a typo never undoes a revocation.
     pub fn reload(&mut self, (secrets, rules): Contents) -> [Option<String>; 2] {
         let known = secrets.clone().unwrap_or_else(|_| self.secrets.clone());
-        let found = rules.and_then(|rules| Access { secrets: known, rules, ..self.clone() }.restricted());
+        let found = rules.and_then(|rules| Ok(Access { secrets: known, rules, ..self.clone() }.restricted()?));
         match (&secrets, &found) {
             (Ok(_), Ok(found)) => self.clone_from(found),
             (Ok(secrets), Err(_)) => self.secrets.retain(|old| secrets.iter().any(|new| new.value == old.value)),
@@ -130,8 +131,8 @@ fn intersection((one, other): (Vec<u8>, Vec<u8>)) -> Option<Vec<u8>> {
 }
 
 /// Return a file's rules, of which there is at least one.
-pub fn read(path: &Path) -> Parsed<Vec<Rule>> {
-    parse(&lines::read(path)?)
+pub fn read(path: &Path) -> Checked<Vec<Rule>> {
+    Ok(parse(&lines::read(path)?)?)
 }
 
 fn parse(content: &[u8]) -> Parsed<Vec<Rule>> {

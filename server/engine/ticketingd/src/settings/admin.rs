@@ -6,6 +6,7 @@ use std::sync::mpsc::Sender;
 use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::{SECRET_BYTES_MAX, SECRET_BYTES_WARN};
 
+use super::error::{wrong, Checked};
 use super::lines::Parsed;
 use super::sources::{Given, ADMIN_SECRET_VARIABLE};
 use super::tls::TlsFiles;
@@ -21,7 +22,7 @@ pub struct AdminSettings {
 }
 
 impl AdminSettings {
-    pub fn load(given: &Given, tls_warnings: Sender<String>) -> Result<Self, String> {
+    pub fn load(given: &Given, tls_warnings: Sender<String>) -> Checked<Self> {
         let (listen, secret_file) = (given.addresses("admin-listen")?, given.path("admin-secret-file")?);
         let found = load_secrets(given, "admin-secret-file", ADMIN_SECRET_VARIABLE, &given.admin_secret)?;
         let called =
@@ -37,7 +38,7 @@ impl AdminSettings {
         !self.secrets.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
     }
 
-    fn check_reachable(&self, given: &Given) -> Result<(), String> {
+    fn check_reachable(&self, given: &Given) -> Checked<()> {
         let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else { return Ok(()) };
         let needs = [
             self.tls.is_none().then_some("TLS (--admin-tls-cert, --admin-tls-key)"),
@@ -51,7 +52,7 @@ impl AdminSettings {
             return Ok(());
         }
         let called = given.called("admin-listen");
-        Err(format!("{called} {exposed}: other machines may connect, so the server needs {needs}"))
+        Err(wrong!("{called} {exposed}: other machines may connect, so the server needs {needs}"))
     }
 
     pub fn warnings(&self, given: &Given, has_console: bool) -> Vec<String> {
@@ -70,8 +71,8 @@ impl AdminSettings {
     }
 }
 
-pub fn read_secrets(path: &Path) -> Parsed<Vec<Secret>> {
-    secrets::read(path).and_then(fit_for_headers)
+pub fn read_secrets(path: &Path) -> Checked<Vec<Secret>> {
+    Ok(fit_for_headers(secrets::read(path)?)?)
 }
 
 /// Refuse secrets that are short, or that an HTTP header can't carry.

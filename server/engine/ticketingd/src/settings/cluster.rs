@@ -5,6 +5,7 @@ use std::sync::mpsc::Sender;
 
 use ticketing_node::dispatcher::Secret;
 
+use super::error::{wrong, Checked};
 use super::sources::{Given, CLUSTER_SECRET_VARIABLE};
 use super::tls::TlsFiles;
 use super::values::Address;
@@ -30,12 +31,12 @@ pub struct ClusterSettings {
 
 impl ClusterSettings {
     /// Return None if the server isn't part of a cluster.
-    pub fn load(given: &Given, tls_warnings: Sender<String>) -> Result<Option<Self>, String> {
+    pub fn load(given: &Given, tls_warnings: Sender<String>) -> Checked<Option<Self>> {
         let given_slot = given.has("slot").then(|| given.number("slot")).transpose()?;
         if !given.has("cluster") {
             let Some(name) = ONLY_IN_CLUSTERS.into_iter().find(|name| given.has(name)) else { return Ok(None) };
             let (called, (text, _)) = (given.called(name), given.text(name));
-            return Err(format!(
+            return Err(wrong!(
                 "{called} has no effect without --cluster (got {text:?}); set --cluster too, or remove it"
             ));
         }
@@ -43,7 +44,7 @@ impl ClusterSettings {
         let slot = slot(given, given_slot, peers.len())?;
         if !given.has("data-dir") {
             let called = given.called("cluster");
-            return Err(format!("{called} also needs --data-dir, because a node must remember what it has promised"));
+            return Err(wrong!("{called} also needs --data-dir, because a node must remember what it has promised"));
         }
         if given.has("advertise") {
             clients[slot] = given.addresses("advertise")?.remove(0);
@@ -64,9 +65,9 @@ impl ClusterSettings {
         Ok(Some(settings))
     }
 
-    fn check_reachable(&self, given: &Given) -> Result<(), String> {
+    fn check_reachable(&self, given: &Given) -> Checked<()> {
         match self.peers.iter().chain(&self.peer_listen).find(|address| !address.is_local()) {
-            Some(exposed) if self.secrets.is_empty() => Err(format!(
+            Some(exposed) if self.secrets.is_empty() => Err(wrong!(
                 "{} needs a secret that all nodes share (--cluster-secret-file or {CLUSTER_SECRET_VARIABLE}), because \
                  other machines may reach the peer address {exposed} and could pretend to be a node; `ticketingd \
                  secret` prints one",
@@ -77,7 +78,7 @@ impl ClusterSettings {
     }
 
     /// Return the default of `--listen`: this node's second address in `--cluster`.
-    pub fn default_listen(&self, given: &Given) -> Result<Vec<Address>, String> {
+    pub fn default_listen(&self, given: &Given) -> Checked<Vec<Address>> {
         Ok(vec![given.nodes()?.swap_remove(self.slot.into()).1])
     }
 
@@ -90,19 +91,19 @@ impl ClusterSettings {
 }
 
 /// Return each node's address for other nodes and for clients.
-fn nodes(given: &Given) -> Result<Vec<(Address, Address)>, String> {
+fn nodes(given: &Given) -> Checked<Vec<(Address, Address)>> {
     let (nodes, called, (text, _)) = (given.nodes()?, given.called("cluster"), given.text("cluster"));
     let count = nodes.len();
     if count != 3 && count != 5 {
         let why = if count < 5 { "; 2 or 4 nodes don't survive more failures than 1 or 3" } else { "" };
-        return Err(format!("{called} must have 3 or 5 nodes (got {count} in {text:?}){why}{EXAMPLE}"));
+        return Err(wrong!("{called} must have 3 or 5 nodes (got {count} in {text:?}){why}{EXAMPLE}"));
     }
     let all = Vec::from_iter(nodes.iter().flat_map(|(peer, client)| [peer, client]));
     let usage = |at: usize| format!("slot {} for {}", at / 2, ["peers", "clients"][at % 2]);
     for (at, address) in all.iter().enumerate() {
         if let Some(first) = all[..at].iter().position(|earlier| earlier == address) {
             let (wanted, first, second) = (all.len(), usage(first), usage(at));
-            return Err(format!(
+            return Err(wrong!(
                 "{called} must have {wanted} different addresses, but {address} is the one of {first} and of {second} \
                  (got {text:?}){EXAMPLE}"
             ));
@@ -111,13 +112,13 @@ fn nodes(given: &Given) -> Result<Vec<(Address, Address)>, String> {
     Ok(nodes)
 }
 
-fn slot(given: &Given, slot: Option<u64>, slots: usize) -> Result<usize, String> {
+fn slot(given: &Given, slot: Option<u64>, slots: usize) -> Checked<usize> {
     let (last, called) = (slots - 1, given.called("slot"));
     match slot {
         None => {
-            Err(format!("{} also needs --slot, this node's position in it, from 0 to {last}", given.called("cluster")))
+            Err(wrong!("{} also needs --slot, this node's position in it, from 0 to {last}", given.called("cluster")))
         }
         Some(slot) if slot < slots as u64 => Ok(slot as usize),
-        Some(slot) => Err(format!("{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})")),
+        Some(slot) => Err(wrong!("{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})")),
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ticketing_node::dispatcher::Secret;
 
-use super::lines::Parsed;
+use super::error::Checked;
 use super::{admin, secrets};
 
 /// What such a secret opens.
@@ -31,7 +31,7 @@ impl Door {
         ["administration", "/status and the console", "the port for other nodes"][self as usize]
     }
 
-    pub fn read(self, path: &Path) -> Parsed<Vec<Secret>> {
+    pub fn read(self, path: &Path) -> Checked<Vec<Secret>> {
         match self {
             Door::Admin => admin::read_secrets(path),
             Door::Status => secrets::read_token(path).map(|token| vec![token]),

@@ -3,30 +3,27 @@
 use std::io::Read;
 use std::path::Path;
 
-use super::permissions::{unreadable, UNREADABLE};
+use super::error::{wrong, Checked, SettingsError};
 
 const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// A value, or the reason why the file is refused.
+/// A value, or the reason why the contents of a file are refused.
 pub type Parsed<T> = Result<T, String>;
 
 /// Return the contents of a small file.
-pub fn read(path: &Path) -> Parsed<Vec<u8>> {
+pub fn read(path: &Path) -> Checked<Vec<u8>> {
     let mut content = Vec::new();
     let file = std::fs::File::open(path);
     match file.and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut content)) {
-        Err(error) => Err(unreadable(path, &error)),
-        Ok(bytes) if bytes > FILE_BYTES_MAX => Err("it is larger than 1 MiB".into()),
+        Err(error) => Err(SettingsError::unreadable(path, &error)),
+        Ok(bytes) if bytes > FILE_BYTES_MAX => Err(wrong!("it is larger than 1 MiB")),
         Ok(_) => Ok(content),
     }
 }
 
-/// Return the message for a setting whose file is refused. `holds` describes the right contents.
-pub fn refusal(called: &str, path: &Path, holds: &str, why: &str) -> String {
-    match why.starts_with(UNREADABLE) {
-        true => format!("{called}: {path:?} {why}"),
-        false => format!("{called} must be a file with {holds} (got {path:?}: {why})"),
-    }
+/// Return the error for a setting whose file is refused. `holds` describes the right contents.
+pub fn refusal(called: &str, path: &Path, holds: &str, error: SettingsError) -> SettingsError {
+    error.in_file(called, path, |why| format!("{called} must be a file with {holds} (got {path:?}: {why})"))
 }
 
 /// Return a file's lines in UTF-8, with their numbers.

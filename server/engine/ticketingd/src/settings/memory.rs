@@ -2,6 +2,7 @@
 
 use ticketing_node::dispatcher::Limits;
 
+use super::error::{wrong, Checked};
 use super::sources::Given;
 use super::values::{show_size, GIB, MIB};
 
@@ -51,7 +52,7 @@ pub struct Budget {
 
 impl Budget {
     /// Lower the limits that weren't set until they fit into `--max-memory`, if that is set.
-    pub fn apply(given: &Given, limits: &mut Limits) -> Result<Self, String> {
+    pub fn apply(given: &Given, limits: &mut Limits) -> Checked<Self> {
         let unsent_bytes = limits.connections * limits.unsent_bytes;
         let mut claims = claims(given, limits);
         let Some(max_bytes) = max_bytes(given)? else {
@@ -106,11 +107,11 @@ impl Budget {
     }
 }
 
-fn max_bytes(given: &Given) -> Result<Option<u64>, String> {
+fn max_bytes(given: &Given) -> Checked<Option<u64>> {
     match given.has("max-memory").then(|| given.number("max-memory")).transpose()? {
         Some(bytes @ ..LEAST_BYTES) => {
             let (called, (text, _)) = (given.called("max-memory"), given.text("max-memory"));
-            Err(format!("{called} must be at least {} (got {text:?}, which is {bytes} bytes)", show_size(LEAST_BYTES)))
+            Err(wrong!("{called} must be at least {} (got {text:?}, which is {bytes} bytes)", show_size(LEAST_BYTES)))
         }
         // No machine has more, and the arithmetic can't overflow.
         bytes => Ok(bytes.map(|bytes| bytes.min(1 << 60))),

@@ -1,10 +1,11 @@
-//! Checks all settings before the server starts. An error is a sentence for the operator.
+//! Checks all settings before the server starts.
 
 pub mod access;
 pub mod admin;
 pub mod as_written;
 pub mod cluster;
 pub mod doors;
+pub mod error;
 mod lines;
 pub mod memory;
 pub mod permissions;
@@ -28,14 +29,15 @@ use self::admin::AdminSettings;
 use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::cluster::ClusterSettings;
 use self::doors::{Door, Privileged};
+use self::error::{wrong, Checked, SettingsError};
 use self::memory::Budget;
-use self::permissions::{unreadable, UNREADABLE};
+use self::permissions::unreadable;
 use self::sources::{Given, SECRET_VARIABLE};
 use self::status::StatusSettings;
 use self::tls::TlsFiles;
 use self::values::Address;
 
-fn limits(given: &Given) -> Result<Limits, String> {
+fn limits(given: &Given) -> Checked<Limits> {
     Ok(Limits {
         connections: given.number("max-connections")?,
         handshakes: given.number(if given.has("max-handshakes") { "max-handshakes" } else { "max-connections" })?,
@@ -74,7 +76,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn load(given: &Given) -> Result<Self, String> {
+    pub fn load(given: &Given) -> Checked<Self> {
         let mut limits = limits(given)?;
         let memory = Budget::apply(given, &mut limits)?;
         let (warn, tls_warnings) = channel();
@@ -125,7 +127,7 @@ impl Settings {
         Door::ALL.into_iter().zip(files).filter_map(|(door, file)| Some((door, file?))).collect()
     }
 
-    fn check_reachable(&self, given: &Given) -> Result<(), String> {
+    fn check_reachable(&self, given: &Given) -> Checked<()> {
         let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else { return Ok(()) };
         let needs = [
             self.access.secrets.is_empty().then_some(
@@ -140,7 +142,7 @@ impl Settings {
         if needs.is_empty() {
             return Ok(());
         }
-        Err(format!("{} {exposed}: other machines may connect, so the server needs {needs}", given.called("listen")))
+        Err(wrong!("{} {exposed}: other machines may connect, so the server needs {needs}", given.called("listen")))
     }
 
     pub fn warnings(&self, given: &Given) -> Vec<String> {
@@ -174,7 +176,7 @@ fn public_file(path: &Option<PathBuf>) -> Option<String> {
 }
 
 /// Return the HTTP addresses. If clients get only free ports, HTTP gets one by default too.
-pub fn http_listen(given: &Given) -> Result<Vec<Address>, String> {
+pub fn http_listen(given: &Given) -> Checked<Vec<Address>> {
     let mut tcp = given.addresses("listen")?;
     tcp.retain(|address| !address.is_unix());
     if !given.has("http-listen") && !tcp.is_empty() && tcp.iter().all(|it| matches!(it, Address::Tcp(_, 0))) {
@@ -183,7 +185,7 @@ pub fn http_listen(given: &Given) -> Result<Vec<Address>, String> {
     given.addresses("http-listen")
 }
 
-fn load_access(given: &Given, privileged: Privileged) -> Result<Access, String> {
+fn load_access(given: &Given, privileged: Privileged) -> Checked<Access> {
     let mut found = Access {
         secret_file: given.path("secret-file")?,
         secrets: load_secrets(given, "secret-file", SECRET_VARIABLE, &given.secret)?,
@@ -194,41 +196,38 @@ fn load_access(given: &Given, privileged: Privileged) -> Result<Access, String> 
     let Some(path) = found.access_file.clone() else { return Ok(found) };
     let called = given.called("access-file");
     if found.secrets.is_empty() {
-        return Err(format!("{called} gives keys to secrets, but the server has none; set --secret-file too"));
+        return Err(wrong!("{called} gives keys to secrets, but the server has none; set --secret-file too"));
     }
-    let named = |why: String| match why.starts_with(UNREADABLE) {
-        true => format!("{called}: {path:?} {why}"),
-        false => format!("{called} {path:?}: {why}"),
-    };
+    let named = |error: SettingsError| error.in_file(&called, &path, |why| format!("{called} {path:?}: {why}"));
     found.rules = access::read(&path).map_err(named)?;
-    let found = found.restricted().map_err(named)?;
+    let found = found.restricted().map_err(|why| named(why.into()))?;
     match found.without_rule() {
         problems if problems.is_empty() => Ok(found),
-        problems => Err(named(problems.join("; "))),
+        problems => Err(named(problems.join("; ").into())),
     }
 }
 
 /// Return the secrets in the file that `setting` names, or the `value` of `variable`.
-fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> Result<Vec<Secret>, String> {
+fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> Checked<Vec<Secret>> {
     let (called, never_trimmed) = (given.called(setting), "and secrets are never trimmed");
     match (given.path(setting)?, value.last()) {
         (None, None) => Ok(Vec::new()),
-        (Some(_), Some(_)) => Err(format!("{called} and {variable} are both set; use only one of them")),
+        (Some(_), Some(_)) => Err(wrong!("{called} and {variable} are both set; use only one of them")),
         (Some(path), None) => {
-            secrets::read(&path).map_err(|why| lines::refusal(&called, &path, "lines of `name secret`", &why))
+            secrets::read(&path).map_err(|why| lines::refusal(&called, &path, "lines of `name secret`", why))
         }
-        (None, Some(b'\r')) => Err(format!(
+        (None, Some(b'\r')) => Err(wrong!(
             "{variable} ends with a carriage return, {never_trimmed}; save the env file with LF line endings \
              instead of CRLF"
         )),
         (None, Some(b'\n')) => {
-            Err(format!("{variable} ends with a line break, {never_trimmed}; remove it, or use --{setting}"))
+            Err(wrong!("{variable} ends with a line break, {never_trimmed}; remove it, or use --{setting}"))
         }
         (None, Some(_)) => Ok(vec![Secret::new("default", value).map_err(|why| format!("{variable}: {why}"))?]),
     }
 }
 
-fn tls_files(given: &Given, prefix: &'static str, warnings: Sender<String>) -> Result<Option<TlsFiles>, String> {
+fn tls_files(given: &Given, prefix: &'static str, warnings: Sender<String>) -> Checked<Option<TlsFiles>> {
     let names = ["cert", "key", tls::ca_part(prefix)].map(|part| format!("{prefix}tls-{part}"));
     let needed = &names[..if prefix == tls::PEER { 3 } else { 2 }];
     let missing = Vec::from_iter(needed.iter().filter(|name| !given.has(name)).map(String::as_str));
@@ -240,16 +239,16 @@ fn tls_files(given: &Given, prefix: &'static str, warnings: Sender<String>) -> R
         _ => {
             let (most, last) = needed.split_at(needed.len() - 1);
             let (most, last, missing) = (most.join(", --"), &last[0], missing.join(", --"));
-            Err(format!("TLS needs --{most} and --{last} together; missing: --{missing}"))
+            Err(wrong!("TLS needs --{most} and --{last} together; missing: --{missing}"))
         }
     }
 }
 
-fn data_dir(given: &Given) -> Result<Option<PathBuf>, String> {
+fn data_dir(given: &Given) -> Checked<Option<PathBuf>> {
     let Some(path) = given.path("data-dir")? else {
         let (called, (text, _)) = (given.called("failover-grace"), given.text("failover-grace"));
         let refusal =
-            format!("{called} has no effect without --data-dir (got {text:?}); set --data-dir too, or remove it");
+            wrong!("{called} has no effect without --data-dir (got {text:?}); set --data-dir too, or remove it");
         return if given.has("failover-grace") { Err(refusal) } else { Ok(None) };
     };
     let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
@@ -258,23 +257,21 @@ fn data_dir(given: &Given) -> Result<Option<PathBuf>, String> {
         Ok(found) if found.is_dir() => return Ok(Some(path)),
         Ok(_) => ("which is not a directory", None),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            return Err(format!("{}: {path:?} {}", given.called("data-dir"), unreadable(&path, &error)))
+            return Err(wrong!("{}: {path:?} {}", given.called("data-dir"), unreadable(&path, &error)))
         }
         Err(_) if parent.is_dir() => return Ok(Some(path)),
         Err(_) => ("whose parent does not exist", parent.symlink_metadata().is_err().then(|| for_shell(parent))),
     };
     let (called, hint) = (given.called("data-dir"), hint.map_or(String::new(), |it| format!("\n  try: mkdir -p {it}")));
-    Err(format!(
-        "{called} must be a directory, or a new one in a directory that exists (got {path:?}, {problem}){hint}"
-    ))
+    Err(wrong!("{called} must be a directory, or a new one in a directory that exists (got {path:?}, {problem}){hint}"))
 }
 
-fn ready_file(given: &Given) -> Result<Option<PathBuf>, String> {
+fn ready_file(given: &Given) -> Checked<Option<PathBuf>> {
     let Some(path) = given.path("ready-file")? else { return Ok(None) };
     let rule = match Path::new(".").join(&path).parent() {
         _ if path.is_dir() => "be a file, not a directory",
         Some(folder) if folder.is_dir() => return Ok(Some(path)),
         _ => "be in a directory that exists",
     };
-    Err(format!("{} must {rule} (got {path:?})", given.called("ready-file")))
+    Err(wrong!("{} must {rule} (got {path:?})", given.called("ready-file")))
 }

@@ -10,13 +10,10 @@ pub use self::unix::directory_obstacle;
 #[cfg(unix)]
 use self::unix::{for_this_user, who_may_read};
 
-/// The start of every result of `unreadable`.
-pub const UNREADABLE: &str = "can't be read";
-
 /// Return why a file can't be read, as the words that follow its name.
 pub fn unreadable(path: &Path, error: &io::Error) -> String {
     let more = if error.kind() == ErrorKind::PermissionDenied { who_may_read(path) } else { String::new() };
-    format!("{UNREADABLE}: {}{more}", explain(error))
+    format!("can't be read: {}{more}", explain(error))
 }
 
 /// Return why a call in a data directory has failed, if access was refused.

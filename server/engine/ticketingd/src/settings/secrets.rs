@@ -7,6 +7,7 @@ use std::path::Path;
 use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::SECRET_BYTES_WARN;
 
+use super::error::{wrong, Checked};
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
 
 const ADVISED_BYTES: usize = SECRET_BYTES_WARN as usize;
@@ -20,23 +21,23 @@ pub fn weak(secrets: &[Secret]) -> Vec<String> {
 }
 
 /// Return a file's secrets, of which there is at least one.
-pub fn read(path: &Path) -> Parsed<Vec<Secret>> {
-    parse(&lines::read(path)?)
+pub fn read(path: &Path) -> Checked<Vec<Secret>> {
+    Ok(parse(&lines::read(path)?)?)
 }
 
 /// Return the bearer token that a file contains.
-pub fn read_token(path: &Path) -> Parsed<Secret> {
+pub fn read_token(path: &Path) -> Checked<Secret> {
     let lines = lines::split(&lines::read(path)?)?;
     let entries = entries(&lines)?;
     if let Some((number, _)) = entries.get(1) {
-        return Err(format!("line {number}: the file must contain only one token"));
+        return Err(wrong!("line {number}: the file must contain only one token"));
     }
     // A token has no white space, so any around it can't belong to it.
     let (number, entry) = entries[0];
     match parse_entry(entry.trim_ascii(), number, true) {
         Ok((b"default", token)) if fits_header(&token.value) => Ok(token),
-        Ok(_) => Err(format!("line {number}: this is not a valid token")),
-        Err(why) => Err(format!("line {number}: {}", why.replace("NAME:", "default:"))),
+        Ok(_) => Err(wrong!("line {number}: this is not a valid token")),
+        Err(why) => Err(wrong!("line {number}: {}", why.replace("NAME:", "default:"))),
     }
 }
 

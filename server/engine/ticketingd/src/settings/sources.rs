@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed};
+use super::error::{wrong, Checked};
 use super::table::{Kind, Setting, REFUSED, SETTINGS};
 use super::values::{self, Address};
 
@@ -34,9 +35,9 @@ fn setting(name: &str) -> &'static Setting {
 }
 
 /// Return an error if `called` is the flag or variable of a setting that only the reference has.
-fn check_supported(called: &str, spell: impl Fn(&str) -> String) -> Result<(), String> {
+fn check_supported(called: &str, spell: impl Fn(&str) -> String) -> Checked<()> {
     match REFUSED.iter().find(|(name, _)| spell(name) == called) {
-        Some((_, advice)) => Err(format!("{called} is not supported by ticketingd; {advice}")),
+        Some((_, advice)) => Err(wrong!("{called} is not supported by ticketingd; {advice}")),
         None => Ok(()),
     }
 }
@@ -54,27 +55,27 @@ fn all_names() -> impl Iterator<Item = &'static str> {
 
 impl Given {
     /// Return the setting that a flag without its dashes stands for.
-    pub fn setting_of_flag(name: &str) -> Result<&'static Setting, String> {
+    pub fn setting_of_flag(name: &str) -> Checked<&'static Setting> {
         let (flag, spell) = (format!("--{name}"), |name: &str| format!("--{name}"));
         check_supported(&flag, spell)?;
         SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(|| {
             let meant = suggestion(&flag, all_names().map(spell), 0.6).unwrap_or_default();
-            format!("{flag:?} is not a flag{meant}\n  try: ticketingd --help")
+            wrong!("{flag:?} is not a flag{meant}\n  try: ticketingd --help")
         })
     }
 
-    pub fn add_flag(&mut self, setting: &Setting, text: &str) -> Result<(), String> {
+    pub fn add_flag(&mut self, setting: &Setting, text: &str) -> Checked<()> {
         let text = match self.flags.get(setting.name) {
             None => trimmed(text).into(),
             Some(earlier) if setting.kind.is_list() => format!("{earlier},{}", trimmed(text)),
-            Some(_) => return Err(format!("--{} can only have one value", setting.name)),
+            Some(_) => return Err(wrong!("--{} can only have one value", setting.name)),
         };
         self.flags.insert(setting.name, text);
         Ok(())
     }
 
     /// Add the variables of the settings that have no flag. An empty variable counts as unset.
-    pub fn add_variables(&mut self, all: impl Iterator<Item = (OsString, OsString)>) -> Result<(), String> {
+    pub fn add_variables(&mut self, all: impl Iterator<Item = (OsString, OsString)>) -> Checked<()> {
         let mut found = BTreeMap::new();
         for (written, value) in all {
             // An env file may leave its byte order mark, spaces or `export` in a variable's name.
@@ -100,10 +101,10 @@ impl Given {
             let text = trimmed(value.to_str().ok_or_else(|| format!("{name} is not valid Unicode"))?);
             if text.split(['\r', '\n']).skip(1).any(|line| line.contains('=')) {
                 // The value isn't shown, because one of those lines may set a secret.
-                return Err(format!("{name} contains more lines of an env file; save the file with LF line endings"));
+                return Err(wrong!("{name} contains more lines of an env file; save the file with LF line endings"));
             }
             if is_wrapped(text) {
-                return Err(format!(
+                return Err(wrong!(
                     "{name} contains quotes or a comment, which an env file may have passed on (got {text:?}); if \
                      they belong to it, use --{}",
                     setting.name
@@ -145,7 +146,7 @@ impl Given {
         }
     }
 
-    fn parsed<T>(&self, name: &str, parse: impl Fn(Kind, &str) -> Option<T>) -> Result<T, String> {
+    fn parsed<T>(&self, name: &str, parse: impl Fn(Kind, &str) -> Option<T>) -> Checked<T> {
         let (kind, (text, _)) = (setting(name).kind, self.text(name));
         if let Some(value) = parse(kind, text) {
             return Ok(value);
@@ -154,26 +155,26 @@ impl Given {
         let mut sockets = text.split(',').filter_map(|address| address.trim().strip_prefix("unix:"));
         sockets.try_for_each(check_expanded).map_err(|why| format!("{called}: {why}"))?;
         let advice = if is_quoted(text) { "; write it without the quotes" } else { "" };
-        Err(format!("{called} must be {} (got {text:?}){advice}", kind.takes()))
+        Err(wrong!("{called} must be {} (got {text:?}){advice}", kind.takes()))
     }
 
-    pub fn number(&self, name: &str) -> Result<u64, String> {
+    pub fn number(&self, name: &str) -> Checked<u64> {
         self.parsed(name, Kind::number)
     }
 
-    pub fn addresses(&self, name: &str) -> Result<Vec<Address>, String> {
+    pub fn addresses(&self, name: &str) -> Checked<Vec<Address>> {
         self.parsed(name, Kind::addresses)
     }
 
-    pub fn nodes(&self) -> Result<Vec<(Address, Address)>, String> {
+    pub fn nodes(&self) -> Checked<Vec<(Address, Address)>> {
         self.parsed("cluster", |_, text| values::nodes(text))
     }
 
-    pub fn host_names(&self) -> Result<Vec<String>, String> {
+    pub fn host_names(&self) -> Checked<Vec<String>> {
         self.parsed("http-host", |_, text| values::host_names(text))
     }
 
-    pub fn path(&self, name: &str) -> Result<Option<PathBuf>, String> {
+    pub fn path(&self, name: &str) -> Checked<Option<PathBuf>> {
         check_expanded(self.text(name).0).map_err(|why| format!("{}: {why}", self.called(name)))?;
         self.has(name).then(|| self.parsed(name, |_, text| (!text.is_empty()).then(|| text.into()))).transpose()
     }

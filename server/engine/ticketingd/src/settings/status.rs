@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use ticketing_node::dispatcher::Secret;
 
+use super::error::Checked;
 use super::secrets;
 use super::sources::Given;
 use super::values::Address;
@@ -20,12 +21,12 @@ pub struct StatusSettings {
 }
 
 impl StatusSettings {
-    pub fn load(given: &Given) -> Result<Self, String> {
+    pub fn load(given: &Given) -> Checked<Self> {
         let token_file = given.path("http-token-file")?;
         let read = |path: &PathBuf| {
             let (called, holds) =
                 (given.called("http-token-file"), "one token of 16 to 1,024 printable ASCII characters without spaces");
-            secrets::read_token(path).map_err(|why| super::lines::refusal(&called, path, holds, &why))
+            secrets::read_token(path).map_err(|why| super::lines::refusal(&called, path, holds, why))
         };
         let is_asked = given.has("http-host") || given.has("http-token-file");
         Ok(StatusSettings {

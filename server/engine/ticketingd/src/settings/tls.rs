@@ -22,7 +22,7 @@ use self::certificate::{oid, Certificate, Role, PURPOSES};
 use self::clients::Clients;
 pub use self::peers::explain_peer;
 use self::peers::Dialed;
-use super::permissions::unreadable;
+use super::error::{wrong, Checked, SettingsError};
 
 /// The prefix of the settings for connections between nodes.
 pub const PEER: &str = "peer-";
@@ -83,10 +83,11 @@ impl TlsFiles {
         [&self.cert, &self.key].into_iter().chain(&self.client_ca)
     }
 
-    pub fn read(&self) -> Result<Pems, String> {
+    pub fn read(&self) -> Checked<Pems> {
         let read = |part: &str, path: &PathBuf| {
             let flag = format!("--{}tls-{part}", self.prefix);
-            std::fs::read(path).map_err(|error| format!("{flag}: {path:?} {}", unreadable(path, &error)))
+            std::fs::read(path)
+                .map_err(|error| SettingsError::unreadable(path, &error).in_file(&flag, path, str::to_owned))
         };
         Ok(Pems {
             cert: read("cert", &self.cert)?,
@@ -116,17 +117,17 @@ impl TlsFiles {
         roles.iter().filter_map(problem).collect()
     }
 
-    pub fn load(&self, pems: &Pems) -> Result<Tls, String> {
+    pub fn load(&self, pems: &Pems) -> Checked<Tls> {
         self.reload(pems, &mut vec![Role::Server, Role::Client])
     }
 
     /// Like `load`, but refuse a chain that loses a role. `unfit` has the roles that the chain in use lacks
     /// too, because keeping that chain would only let it expire. It is updated on success.
-    pub fn reload(&self, pems: &Pems, unfit: &mut Vec<Role>) -> Result<Tls, String> {
+    pub fn reload(&self, pems: &Pems, unfit: &mut Vec<Role>) -> Checked<Tls> {
         let tls = self.configure(pems)?;
         let found = self.unfit_roles(pems);
         if let Some((_, problem)) = found.iter().find(|(role, _)| !unfit.contains(role)) {
-            return Err(problem.clone());
+            return Err(wrong!("{problem}"));
         }
         unfit.clear();
         for (role, problem) in found {
@@ -136,7 +137,7 @@ impl TlsFiles {
         Ok(tls)
     }
 
-    fn configure(&self, pems: &Pems) -> Result<Tls, String> {
+    fn configure(&self, pems: &Pems) -> Checked<Tls> {
         let (prefix, cert_path, key_path, is_admin) = (self.prefix, &self.cert, &self.key, self.prefix == "admin-");
         let (own_use, ca_use) = match prefix {
             PEER => ("peer", "peer_ca"),
@@ -187,7 +188,7 @@ impl TlsFiles {
         let own = CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key);
         let own = Arc::new(SingleCertAndKey::from(own));
         let dial = dialed.map(|dialed| dial_config(provider.clone(), dialed, own.clone())).transpose()?;
-        let config = |provider: CryptoProvider| -> Result<_, String> {
+        let config = |provider: CryptoProvider| -> Checked<_> {
             let mut config = ServerConfig::builder_with_provider(provider.into())
                 .with_safe_default_protocol_versions()
                 .map_err(|error| format!("TLS can't be set up: {error}"))?
@@ -208,11 +209,7 @@ impl TlsFiles {
     }
 }
 
-fn dial_config(
-    provider: CryptoProvider,
-    verifier: Dialed,
-    own: Arc<SingleCertAndKey>,
-) -> Result<Arc<ClientConfig>, String> {
+fn dial_config(provider: CryptoProvider, verifier: Dialed, own: Arc<SingleCertAndKey>) -> Checked<Arc<ClientConfig>> {
     let mut config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
         .map_err(|error| format!("TLS can't be set up: {error}"))?

@@ -8,7 +8,7 @@ use ticketing_node::formats_gen::IDENTITY_FILE;
 use ticketing_node::storage::directory::OpenError;
 use ticketing_node::storage::identity::MAGIC_PREFIX;
 
-use crate::driver::shortage;
+use crate::failure::lacks_descriptors;
 use crate::settings::as_written::for_shell;
 
 /// Return an error if `path` is inside or directly above another data directory.
@@ -55,7 +55,7 @@ fn real(path: &Path) -> Option<PathBuf> {
 /// Ignore an error, unless it is a shortage, which says nothing about the file.
 fn if_readable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
-        Err(error) if shortage::is_of_descriptors(&error) => Err(error),
+        Err(error) if lacks_descriptors(&error) => Err(error),
         result => Ok(result.ok()),
     }
 }

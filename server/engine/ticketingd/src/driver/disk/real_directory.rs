@@ -22,7 +22,6 @@ use super::space::Space;
 use super::{Locked, LOCK};
 use crate::driver::shortage;
 use crate::driver::threads::Worker;
-use crate::settings::permissions::directory_problem;
 
 /// New files are filled with zeros in pieces of this size, which limits how long that delays a log sync.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -56,13 +55,7 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
     refuse_if_nested(path)?;
     let label = path.display().to_string();
     let folder = make(path).and_then(|()| open_folder(path));
-    let folder = folder.map_err(|error| {
-        if is_full(&error) {
-            return error.into();
-        }
-        let cause = directory_problem(path, &error).unwrap_or_else(|| explain(&error));
-        OpenError::Unusable(format!("data directory {label} can't be used: {cause}"))
-    })?;
+    let folder = folder.map_err(|error| if is_full(&error) { error.into() } else { OpenError::Inaccessible(error) })?;
     let path = std::path::absolute(path)?;
     let mut directory =
         RealDirectory { label, path, folder, lock: None, files: Mutex::default(), freeing: Worker::start("free")? };

@@ -17,8 +17,8 @@ use ticketing_node::storage::stop_files::{write_stop_file, StopFile};
 use ticketing_node::storage::store::{is_full, stage_snapshot, Store};
 
 use super::space::Space;
-use crate::driver::shortage;
 use crate::driver::threads::{self, Worker};
+use crate::failure::lacks_descriptors;
 
 /// A group takes no more saves once it has this size.
 const GROUP_BYTES: usize = 4 << 20;
@@ -186,7 +186,7 @@ impl Writer {
 }
 
 pub fn is_temporary(error: &io::Error) -> bool {
-    is_full(error) || shortage::is_of_descriptors(error)
+    is_full(error) || lacks_descriptors(error)
 }
 
 struct Thread {
