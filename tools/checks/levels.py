@@ -189,7 +189,7 @@ class Levels:
         clippy = ("cargo", "clippy", manifest, "--all-targets", "--quiet", "--", "-D", "warnings")
         yield Part(
             "lint/table",
-            [("cargo", "fmt", manifest, "--all", "--check"), clippy],
+            [("cargo", "fmt", manifest, "--all", "--check"), clippy, python("tools.daemon_layers")],
             missing=lacks("cargo"),
         )
         manifests = ("deploy/kubernetes.yaml", "deploy/kubernetes-admin.yaml")

@@ -4,15 +4,13 @@
 mod peak;
 
 use ring::hmac;
-use ticketing_node::dispatcher::{Dispatcher, Limits, Secret};
+use ticketing_node::dispatcher::{Dispatcher, Limits, Memory, Secret};
 use ticketing_node::log::{Level, Log};
 use ticketing_table::constants_gen::*;
 use ticketingd::admin::calls::{Call, Host, Progress};
 use ticketingd::admin::guard::Guard;
 use ticketingd::admin::request::{Peer, Reader, Request, BODY_BYTES_MAX, HEADER_BYTES_MAX};
 use ticketingd::admin::response::Response;
-use ticketingd::driver::core::InMemory;
-use ticketingd::driver::socket::Socket;
 
 pub const SECRET: &str = "the-secret-of-the-fuzzer";
 /// The most that a connection and an empty server may allocate, however long the input is.
@@ -57,7 +55,7 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
 }
 
 fn call(request: Request, log: Log) -> Response {
-    let mut core: InMemory = Dispatcher::new(Limits::default(), Vec::new(), log, 0, 0);
+    let mut core = Dispatcher::new(Limits::default(), Vec::new(), log, 0, 0);
     add_client(&mut core);
     let (mut call, mut is_stop_asked) = (Call::new(request), false);
     for _ in 0..STEPS_MAX {
@@ -72,10 +70,8 @@ fn call(request: Request, log: Log) -> Response {
 }
 
 /// Connect a client that holds the keys `a` and `b` with the tokens 1 and 2, and waits for `a` again.
-fn add_client(core: &mut InMemory) {
-    // The dispatcher needs a socket, but never uses it.
-    let (stream, _) = mio::net::UnixStream::pair().unwrap();
-    let slot = core.open(Socket::new(Box::new(stream), None), "peer".into(), "tcp", Default::default(), 0);
+fn add_client(core: &mut Dispatcher<(), Memory>) {
+    let slot = core.open((), "peer".into(), "tcp", Default::default(), 0);
     let (start, label) = ([&[5][..], &[7; 28]].concat(), b"x");
     let covered = [MAC_CONTEXT_CLIENT, core.connections[slot].output().1, &start, label].concat();
     let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &[]), &covered);

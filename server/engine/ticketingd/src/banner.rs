@@ -10,17 +10,13 @@ use crate::driver::Server;
 use crate::failure::Failure;
 use crate::settings::values::{show_duration, Address};
 use crate::settings::Settings;
-use crate::VERSION;
-
-pub fn joined(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
-}
+use crate::{joined, VERSION};
 
 /// Write the ready file and the banner.
 pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
     let [listen, http_listen, admin_listen] = server.addresses();
     let (mode, peers) = (settings.mode(), server.peer_addresses());
-    let is_new = server.core.node().is_some_and(|node| node.is_new);
+    let is_new = server.core.has_new_directory();
     let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
         Address::Unix(path) => format!("ticketing+unix://{path}"),
         address => format!("ticketing{}://{}", if settings.tls.is_some() { "s" } else { "" }, address.reachable()),

@@ -10,7 +10,7 @@ use ticketing_node::dispatcher::Limits;
 use ticketing_node::log::{Level, Log, Value};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
-use crate::banner::{announce, joined};
+use crate::banner::announce;
 use crate::driver::core::Core;
 use crate::driver::signals::{self, Signals};
 use crate::driver::{memory, open_node, system, threads, Server};
@@ -19,7 +19,7 @@ use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
 use crate::settings::values::{show_duration, Address};
 use crate::settings::{self, Settings};
-use crate::{certificates, VERSION};
+use crate::{certificates, joined, VERSION};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
@@ -104,7 +104,9 @@ fn start(given: &Given, action: Action) -> Result<(), Failure> {
     }
     memory::use_one_heap();
     let mut log = Log::new(threads::start_log()?, SystemTime::now, settings.logs_json, settings.log_level);
-    for warning in settings.warnings(given).into_iter().chain(system::raise_file_limit(&settings.limits)) {
+    for warning in
+        settings.warnings(given, memory::allowed()).into_iter().chain(system::raise_file_limit(&settings.limits))
+    {
         log.always(Level::Warning, "settings", &warning, Vec::new());
     }
     if let (Some(max_memory), Some(buffered_bytes)) = (settings.memory.max_bytes, settings.limits.buffered_bytes) {
@@ -205,7 +207,7 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, sign
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() { Duration::ZERO } else { REPLAY_TIMEOUT };
-    while server.core.node().is_some_and(|node| !node.has_replayed()) && begun.elapsed() < timeout {
+    while server.core.is_replaying() && begun.elapsed() < timeout {
         server.turn()?;
     }
     announce(server, settings)?;

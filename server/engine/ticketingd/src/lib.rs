@@ -1,12 +1,14 @@
 //! A Ticketing server that behaves like `ticketing-server`, the reference. It leaves the locking rules to
 //! the crate `ticketing-table`, and the rules for clients and the log to `ticketing-node`.
 //!
-//! `admin`, `console`, `http` and `metrics` do no I/O. `driver` connects everything to sockets and files.
+//! `admin`, `console`, `http` and `metrics` do no I/O. They see the server as a `backend::Backend`, and
+//! `driver` connects everything to sockets and files. `tools/daemon_layers.py` lists which module may import which.
 
 // The only exceptions are three calls into the C library, in `driver/memory.rs`.
 #![deny(unsafe_code)]
 
 pub mod admin;
+pub mod backend;
 mod banner;
 mod certificates;
 pub mod cli;
@@ -19,3 +21,7 @@ pub mod settings;
 mod status;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+fn joined(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}

@@ -1,7 +1,7 @@
 //! Renders `/metrics` in Prometheus's text format, with the names and descriptions from the spec.
 
 mod definitions_gen;
-pub mod node;
+mod node;
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -12,7 +12,7 @@ use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
 use ticketing_table::table::Table;
 
 use self::definitions_gen::{self as m, Definition};
-use crate::driver::core::Core;
+use crate::backend::Backend;
 use crate::VERSION;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -82,14 +82,14 @@ fn seconds(ns: u64) -> f64 {
 
 /// Return the page without its last line ending. `usage` has the name, description and value
 /// of each metric that the operating system supplies.
-pub fn render(core: &impl Core, process: &Process, usage: &[(&'static str, &str, f64)], now: u64) -> String {
+pub fn render(core: &impl Backend, process: &Process, usage: &[(&'static str, &str, f64)], now: u64) -> String {
     let (mut page, dispatcher) = (Page::default(), core.view());
     server(&mut page, core, process, now);
     requests(&mut page, dispatcher.table());
     table(&mut page, dispatcher.table(), dispatcher.mode.table_time(now));
     connections(&mut page, dispatcher);
-    if let Some(driver) = core.node() {
-        node::write(&mut page, driver, now);
+    if let Some(node) = core.report(now) {
+        node::write(&mut page, &node, now);
     }
     for &(name, about, value) in usage {
         page.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, about).is(value);
@@ -98,7 +98,7 @@ pub fn render(core: &impl Core, process: &Process, usage: &[(&'static str, &str,
     page.0
 }
 
-fn server(page: &mut Page, core: &impl Core, process: &Process, now: u64) {
+fn server(page: &mut Page, core: &impl Backend, process: &Process, now: u64) {
     let (dispatcher, pause) = (core.view(), core.pause(now));
     page.metric(m::BUILD_INFO);
     page.sample("", &[("engine", "ticketingd"), ("version", VERSION)], 1);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;
 
 use ring::digest::{digest, SHA256};
-use ticketing_node::cluster::status::{ClusterStatus, MemberStatus};
+use ticketing_node::cluster::status::MemberStatus;
 use ticketing_node::dispatcher::Mode;
 use ticketing_node::fields::hex;
 use ticketing_node::json::{Json, Object, Raw};
@@ -16,8 +16,7 @@ use ticketing_table::table::{Table, MS};
 
 use crate::admin::answers;
 use crate::admin::messages_gen::{Ticket, Waiter, WaiterState};
-use crate::driver::core::{Core, Pause};
-use crate::driver::node_driver::NodeDriver;
+use crate::backend::{Backend, NodeReport, Pause};
 use crate::VERSION;
 
 /// The most tickets that the page lists, and the most waiters.
@@ -26,10 +25,10 @@ const ITEMS_MAX: usize = 500;
 const LIST_BYTES_MAX: usize = 1 << 20;
 
 /// Return the page without its last line ending. Only the search for the longest queue grows with the table.
-pub fn page(core: &impl Core, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
+pub fn page(core: &impl Backend, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
     let table = core.view().table();
     let (tickets, waiters) = overview(table);
-    let tickets = fitting(tickets.into_iter().map(|it| ticket(&answers::ticket(core, it, now), knows_clients(core))));
+    let tickets = fitting(tickets.into_iter().map(|it| ticket(&answers::ticket(core, it, now), core.knows_clients())));
     let waiters = fitting(waiters.into_iter().map(|it| waiter(&answers::waiter(core, it, now))));
     let are_all_listed = (tickets.len(), waiters.len()) == (table.tickets.len(), table.waiters.len());
     let longest_queue = table.queues.iter().map(|(_, queue)| queue.len()).max().unwrap_or(0);
@@ -39,16 +38,11 @@ pub fn page(core: &impl Core, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Obj
         .with("all_listed", are_all_listed)
 }
 
-/// Connections aren't replicated, so in a cluster only the leader knows them.
-pub fn knows_clients(core: &impl Core) -> bool {
-    core.node().is_none_or(|driver| driver.node.raft().is_leader())
-}
-
 /// Return the fields that the console shows too.
-pub fn summary(core: &impl Core, longest_queue: usize, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
+pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
     let (dispatcher, table, pause) = (core.view(), core.view().table(), core.pause(now));
-    let node = core.node().map(|driver| &driver.node);
-    let mode = node.map_or("memory", |node| if node.settings.is_durable_alone { "durable" } else { "cluster" });
+    let node = core.report(now);
+    let mode = node.as_ref().map_or("memory", |node| if node.is_in_cluster { "cluster" } else { "durable" });
     let mut languages = BTreeMap::new();
     for (&(_, _, language), count) in dispatcher.counters.welcomed.iter().filter(|(_, &count)| count > 0) {
         *languages.entry(language).or_insert(0) += count;
@@ -60,7 +54,7 @@ pub fn summary(core: &impl Core, longest_queue: usize, uptime_ns: u64, loop_lag_
         .with("engine", "ticketingd")
         .with("mode", mode)
         .with("table_version", table.version)
-        .with_all(core.node().map(|driver| ("node", node_fields(driver, &pause))))
+        .with_all(node.map(|node| ("node", node_fields(&node, &pause))))
         .with("draining", dispatcher.is_draining)
         .with("not_ready", core.not_ready(now))
         .with("grants_paused", (pause.left_ns > 0).then(|| paused(&pause)))
@@ -184,17 +178,15 @@ fn paused(pause: &Pause) -> Object {
         .with("text", pause_text(pause))
 }
 
-fn node_fields(driver: &NodeDriver, pause: &Pause) -> Object {
-    let status = ClusterStatus::of(&driver.node);
-    let console = driver.peers().zip(status.leader_slot).map(|(peers, slot)| peers.console_address(slot));
-    let console = console.filter(|it| !it.is_empty()).map(|it| format!("http://{}/", String::from_utf8_lossy(it)));
+fn node_fields(node: &NodeReport, pause: &Pause) -> Object {
+    let (status, console) = (&node.status, String::from_utf8_lossy(node.leader_console));
     Object::new()
         .with("slot", status.slot)
         .with("node_id", node_id(status.node_id))
         .with("cluster_id", hex(&status.cluster_id))
         .with("role", status.role.name())
         .with("leader_slot", status.leader_slot)
-        .with("leader_console", console)
+        .with("leader_console", (!console.is_empty()).then(|| format!("http://{console}/")))
         .with("term", status.term)
         .with("commit", status.commit)
         .with("applied", status.applied)

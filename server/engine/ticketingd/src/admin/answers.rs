@@ -1,39 +1,28 @@
 //! Describes the server, its tickets and its waiters in the messages of administration.
 
 use ticketing_node::cluster::status::{ClusterStatus, Kind, MemberStatus};
-use ticketing_node::dispatcher::Mode;
+use ticketing_node::dispatcher::{Connection, Mode};
 use ticketing_node::raft::state::Role as RaftRole;
 use ticketing_table::keys::Names;
 use ticketing_table::table::{Table, MS};
 
 use super::calls::Host;
 use super::messages_gen::{self as pb, AppliedState, MemberKind, Role, StatusResponse, WaiterState};
-use crate::driver::core::{Core, Pause};
-use crate::driver::socket::Socket;
+use crate::backend::{Backend, NodeReport, Pause};
 use crate::VERSION;
 
-type Connection = ticketing_node::dispatcher::Connection<Socket>;
-
-impl<C: Core> Host<'_, C> {
+impl<C: Backend> Host<'_, C> {
     fn table_time(&self) -> u64 {
         self.core.view().mode.table_time(self.now)
-    }
-
-    fn cluster_status(&self) -> Option<ClusterStatus> {
-        self.core.node().map(|driver| ClusterStatus::of(&driver.node))
-    }
-
-    fn is_in_cluster(&self) -> bool {
-        self.core.node().is_some_and(|driver| !driver.node.settings.is_durable_alone)
     }
 
     pub(super) fn state(&self) -> AppliedState {
         let (mode, role) = (pb::Mode::Memory.into(), Role::Alone.into());
         let in_memory = AppliedState { mode, role, cluster_time_ms: self.now / MS, ..AppliedState::default() };
-        let Some(status) = self.cluster_status() else { return in_memory };
+        let Some(NodeReport { status, is_in_cluster, .. }) = self.core.report(self.now) else { return in_memory };
         let (term, index, cluster_time_ms) = (status.term, status.applied, status.cluster_time_ns / MS);
         let durable = AppliedState { mode: pb::Mode::Durable.into(), term, index, cluster_time_ms, ..in_memory };
-        if !self.is_in_cluster() {
+        if !is_in_cluster {
             return durable;
         }
         let role = match status.role {
@@ -55,10 +44,11 @@ impl<C: Core> Host<'_, C> {
     pub(super) fn status(&self, longest_queue: usize) -> StatusResponse {
         let (dispatcher, table, pause) = (self.core.view(), self.core.view().table(), self.core.pause(self.now));
         let oldest_waiter = table.waiters.get(table.line.first);
-        let status = self.cluster_status();
+        let (state, status) = (self.state(), self.core.report(self.now).map(|node| node.status));
+        let is_in_cluster = state.mode() == pb::Mode::Cluster;
         let members = |status: &ClusterStatus| status.members.iter().map(|it| member(it, status)).collect();
         StatusResponse {
-            state: Some(self.state()),
+            state: Some(state),
             version: VERSION.into(),
             engine: "ticketingd".into(),
             uptime_ms: self.uptime_ns / MS,
@@ -73,7 +63,7 @@ impl<C: Core> Host<'_, C> {
             connections: dispatcher.counters.welcomed.values().sum(),
             grants: table.last_token + 1 - table.first_token,
             loop_lag_us: self.loop_lag_ns / 1_000,
-            members: status.as_ref().filter(|_| self.is_in_cluster()).map_or(Vec::new(), members),
+            members: status.as_ref().filter(|_| is_in_cluster).map_or(Vec::new(), members),
             checksum: status.as_ref().map_or(Vec::new(), |it| it.checksum.into()),
             node_id: status.as_ref().map_or(0, |it| it.node_id),
             commit_index: status.as_ref().map_or(0, |it| it.commit),
@@ -120,15 +110,10 @@ fn member(member: &MemberStatus, status: &ClusterStatus) -> pb::Member {
     }
 }
 
-/// Return a client's connection, unless this node only directs that client to the leader.
-pub fn connection_of(core: &impl Core, client: u64) -> Option<&Connection> {
-    core.view().connection_of(client).filter(|it| core.node().is_none() || it.is_served_by_node())
-}
-
-pub fn ticket(core: &impl Core, number: u32, now: u64) -> pb::Ticket {
+pub fn ticket(core: &impl Backend, number: u32, now: u64) -> pb::Ticket {
     let (table, now) = (core.view().table(), core.view().mode.table_time(now));
     let ticket = &table.tickets[number];
-    let connection = connection_of(core, ticket.client);
+    let connection = core.connection_of(ticket.client);
     let (name, peer) = name_and_peer(connection);
     pb::Ticket {
         token: ticket.token,
@@ -143,7 +128,7 @@ pub fn ticket(core: &impl Core, number: u32, now: u64) -> pb::Ticket {
     }
 }
 
-pub fn waiter(core: &impl Core, number: u32, now: u64) -> pb::Waiter {
+pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
     let (table, now) = (core.view().table(), core.view().mode.table_time(now));
     let waiter = &table.waiters[number];
     let state = match table.links.get(waiter.link) {
@@ -151,7 +136,7 @@ pub fn waiter(core: &impl Core, number: u32, now: u64) -> pb::Waiter {
         Some(_) => WaiterState::HeldBack,
         None => WaiterState::Detached,
     };
-    let connection = connection_of(core, waiter.client).filter(|_| state == WaiterState::Attached);
+    let connection = core.connection_of(waiter.client).filter(|_| state == WaiterState::Attached);
     let (name, peer) = name_and_peer(connection);
     pb::Waiter {
         joined: waiter.joined,
@@ -170,6 +155,6 @@ fn keys(table: &Table, names: &Names) -> Vec<Vec<u8>> {
     names.slots().iter().map(|&slot| table.keys.bytes(slot).into()).collect()
 }
 
-fn name_and_peer(connection: Option<&Connection>) -> (String, String) {
+fn name_and_peer<S>(connection: Option<&Connection<S>>) -> (String, String) {
     connection.and_then(|it| Some((it.identity.as_ref()?.label.clone(), it.peer.clone()))).unwrap_or_default()
 }

@@ -14,8 +14,7 @@ use super::request::Request;
 use super::response::Response;
 use super::walk::{scan, Walk};
 use super::{answers, Code, Refusal};
-use crate::driver::core::Core;
-use crate::driver::snapshot_waiters;
+use crate::backend::{Backend, SnapshotWaiter};
 use crate::settings::as_written::for_shell;
 
 pub const REASON_CHARS_MAX: usize = 200;
@@ -62,7 +61,7 @@ enum State {
     Transferring(pb::AppliedState),
     Snapshot {
         before: pb::AppliedState,
-        file: snapshot_waiters::Waiter,
+        file: SnapshotWaiter,
         until_ns: u64,
     },
 }
@@ -73,13 +72,13 @@ impl Call {
     }
 
     /// Do a bounded amount of work. A call that is done must not be stepped again.
-    pub fn step(&mut self, host: &mut Host<impl Core>) -> Progress {
+    pub fn step(&mut self, host: &mut Host<impl Backend>) -> Progress {
         self.try_step(host).unwrap_or_else(|it| Progress::Done(Response::refusal(&it, self.request.is_stream)))
     }
 
     /// Like `step`, but a refusal is an error instead of a response.
-    pub fn try_step(&mut self, host: &mut Host<impl Core>) -> Result<Progress, Refusal> {
-        let latest = host.core.node().map_or(0, |driver| driver.node.raft().snapshot_index());
+    pub fn try_step(&mut self, host: &mut Host<impl Backend>) -> Result<Progress, Refusal> {
+        let latest = host.core.log_indexes().snapshot;
         let has_new_snapshot = std::mem::replace(&mut self.snapshot_index, latest) != latest;
         match self.state {
             State::New => self.begin(host),
@@ -93,13 +92,13 @@ impl Call {
         T::decode(self.request.message()?).map_err(|error| Code::InvalidArgument.because(error.to_string()))
     }
 
-    fn log(&self, host: &mut Host<impl Core>, call: &str, more: Fields, reason: &str) {
+    fn log(&self, host: &mut Host<impl Backend>, call: &str, more: Fields, reason: &str) {
         let mut fields = vec![("call", Value::text(call)), ("caller", Value::text(&self.request.caller))];
         fields.extend(more.into_iter().chain((!reason.is_empty()).then(|| ("reason", Value::text(reason)))));
         host.core.dispatcher().log.always(Level::Info, "admin_call", "", fields);
     }
 
-    fn begin(&mut self, host: &mut Host<impl Core>) -> Result<Progress, Refusal> {
+    fn begin(&mut self, host: &mut Host<impl Backend>) -> Result<Progress, Refusal> {
         let table = host.core.view().table();
         self.state = match self.request.method {
             Method::Status => {
@@ -127,7 +126,7 @@ impl Call {
         Ok(Progress::Pending(host.now))
     }
 
-    fn force_release(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
+    fn force_release(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::ForceReleaseRequest { key, token, reason } = self.decode()?;
         let (key, reason) = (checked_key(key)?, checked_reason(&reason)?);
         if key.is_empty() {
@@ -149,14 +148,14 @@ impl Call {
         Ok(State::Releasing { key, before, until_ns: host.now + COMMIT_TIMEOUT_NS })
     }
 
-    fn transfer_lead(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
+    fn transfer_lead(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::TransferLeadRequest { slot, reason } = self.decode()?;
         let (reason, state) = (checked_reason(&reason)?, host.state());
-        let Some(driver) = host.core.node_mut().filter(|_| state.mode() == pb::Mode::Cluster) else {
+        if state.mode() != pb::Mode::Cluster {
             return Err(Code::FailedPrecondition.because("this server doesn't belong to a cluster"));
-        };
+        }
         expect_leader(&state, "transfer leadership")?;
-        if !slot.map(u8::try_from).transpose().is_ok_and(|slot| driver.node.transfer(slot, host.now)) {
+        if !slot.map(u8::try_from).transpose().is_ok_and(|slot| host.core.transfer(slot, host.now)) {
             let who_can = slot.map_or("no other node can".into(), |slot| format!("slot {slot} can't"));
             return Err(Code::FailedPrecondition.because(format!(
                 "{who_can} become the leader now, because only a connected voter can; see: ticketing-admin status"
@@ -166,11 +165,11 @@ impl Call {
         Ok(State::Transferring(state))
     }
 
-    fn take_snapshot(&self, host: &mut Host<impl Core>) -> Result<State, Refusal> {
+    fn take_snapshot(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::TakeSnapshotRequest {} = self.decode()?;
         // Report the state from before the snapshot, because later changes may be missing from it.
         let before = host.state();
-        let Some(file) = host.core.node_mut().map(|node| node.snapshot_now()) else {
+        let Some(file) = host.core.snapshot_now() else {
             let text = "there are no backups in memory mode; start the server with --data-dir";
             return Err(Code::FailedPrecondition.because(text));
         };
@@ -178,7 +177,7 @@ impl Call {
         Ok(State::Snapshot { before, file, until_ns: host.now + SNAPSHOT_TIMEOUT_NS })
     }
 
-    fn go_on(&mut self, host: &Host<impl Core>) -> Result<Progress, Refusal> {
+    fn go_on(&mut self, host: &Host<impl Backend>) -> Result<Progress, Refusal> {
         let table = host.core.view().table();
         let ticket = |number| answers::ticket(host.core, number, host.now);
         let waiter = |number| answers::waiter(host.core, number, host.now);

@@ -8,7 +8,7 @@ use crate::admin::calls::{no_such_ticket, Call, Host, Progress, REASON_CHARS_MAX
 use crate::admin::messages_gen::{DrainRequest, ForceReleaseRequest, Method, TransferLeadRequest};
 use crate::admin::request::Request;
 use crate::admin::{Code, Refusal};
-use crate::driver::core::Core;
+use crate::backend::Backend;
 
 /// How to turn the actions on.
 pub const ACTIONS_OFF: &str = "start the server with --admin-secret-file";
@@ -21,7 +21,7 @@ pub struct Action {
 
 impl Action {
     /// `caller` identifies the user in the log. `method` is `ForceRelease`, `TransferLead` or `Drain`.
-    pub fn parse(method: Method, query: &str, caller: String, core: &impl Core) -> Result<Self, Refusal> {
+    pub fn parse(method: Method, query: &str, caller: String, core: &impl Backend) -> Result<Self, Refusal> {
         let (given, invalid) = (Parameters(query), |text: String| Code::InvalidArgument.because(text));
         let reason = given.text("reason").trim().to_owned();
         if !(1..=REASON_CHARS_MAX).contains(&reason.chars().count()) {
@@ -47,7 +47,7 @@ impl Action {
     }
 
     /// Return when the next step is due, or None after a success.
-    pub fn step(&mut self, host: &mut Host<impl Core>) -> Result<Option<u64>, Refusal> {
+    pub fn step(&mut self, host: &mut Host<impl Backend>) -> Result<Option<u64>, Refusal> {
         Ok(match self.call.try_step(host)? {
             Progress::Pending(due_ns) => Some(due_ns),
             Progress::Done(_) => None,

@@ -6,16 +6,16 @@ use ticketing_node::cluster::status::{ClusterStatus, Kind};
 use ticketing_table::table::MS;
 
 use crate::admin::calls::Host;
-use crate::banner::joined;
-use crate::driver::core::Core;
+use crate::backend::Backend;
+use crate::joined;
 use crate::status::pause_text;
 
 const LAG_MAX_NS: u64 = 100 * MS;
 
 /// Return `good`, `warning` or `bad`, and the text at the top of the console.
-pub fn health(host: &Host<impl Core>) -> (&'static str, String) {
-    let (driver, pause) = (host.core.node(), host.core.pause(host.now));
-    if host.core.view().is_draining || driver.is_some_and(|driver| driver.is_leaving) {
+pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
+    let (node, pause) = (host.core.report(host.now), host.core.pause(host.now));
+    if host.core.is_stopping() {
         return ("warning", "This server is shutting down.".into());
     }
     if let Some(reason) = host.core.not_ready(host.now) {
@@ -24,11 +24,11 @@ pub fn health(host: &Host<impl Core>) -> (&'static str, String) {
     if pause.left_ns > 0 {
         return ("bad", pause_text(&pause));
     }
-    let (mut level, mut text) = match driver.filter(|driver| !driver.node.settings.is_durable_alone) {
-        Some(driver) => cluster(&ClusterStatus::of(&driver.node)),
+    let (mut level, mut text) = match node.as_ref().filter(|node| node.is_in_cluster) {
+        Some(node) => cluster(&node.status),
         None => ("good", "The server is up and serves clients.".into()),
     };
-    if let Some(took_ns) = driver.and_then(|driver| driver.slow_sync_ns(host.now)) {
+    if let Some(took_ns) = node.and_then(|node| node.slow_sync_ns) {
         level = "warning";
         text += &format!(" This server's disk is slow: a write took {:.1} s.", took_ns as f64 / 1e9);
     }

@@ -14,7 +14,7 @@ use crate::admin::answers;
 use crate::admin::calls::Host;
 use crate::admin::messages_gen::Waiter;
 use crate::admin::walk::{scan, Page, Walk};
-use crate::driver::core::Core;
+use crate::backend::Backend;
 use crate::status;
 
 const WAITERS_PER_PAGE: u32 = 100;
@@ -85,7 +85,7 @@ pub enum Running {
 }
 
 impl Running {
-    pub fn new(query: Query, core: &impl Core) -> Self {
+    pub fn new(query: Query, core: &impl Backend) -> Self {
         match query {
             Query::Overview => Running::Overview { cursor: 0, longest_queue: 0 },
             Query::Keys { text, client, after } => {
@@ -99,7 +99,7 @@ impl Running {
     }
 
     /// Do a bounded amount of work, and return the answer once it is complete.
-    pub fn step(&mut self, host: &Host<impl Core>, history: &History, actions_off: &str) -> Option<Object> {
+    pub fn step(&mut self, host: &Host<impl Backend>, history: &History, actions_off: &str) -> Option<Object> {
         let (core, table) = (&*host.core, host.core.view().table());
         match self {
             Running::Overview { cursor, longest_queue } => {
@@ -112,7 +112,7 @@ impl Running {
                 *cursor = scan(&core.view().connections, begin, |_, connection| {
                     let Some(identity) = &connection.identity else { return };
                     let name = identity.label.rsplit_once(';').map_or(&*identity.label, |(name, _)| name);
-                    if name.contains(&**client) && answers::connection_of(core, identity.client).is_some() {
+                    if name.contains(&**client) && core.connection_of(identity.client).is_some() {
                         search.clients.insert(identity.client);
                     }
                 });
@@ -126,20 +126,20 @@ impl Running {
     }
 }
 
-fn overview(host: &Host<impl Core>, longest_queue: usize, history: &History, actions_off: &str) -> Object {
+fn overview(host: &Host<impl Backend>, longest_queue: usize, history: &History, actions_off: &str) -> Object {
     let (core, table, (level, sentence)) = (&*host.core, host.core.view().table(), health(host));
     let oldest = table.waiters.get(table.line.first).map(|_| answers::waiter(core, table.line.first, host.now));
-    let syncs = core.node().map(|driver| &driver.counts.fsyncs);
+    let syncs = core.report(host.now).map(|node| &node.counts.fsyncs);
     status::summary(core, longest_queue, host.uptime_ns, host.loop_lag_ns, host.now)
         .with("health", Object::new().with("level", level).with("text", sentence))
-        .with("knows_clients", status::knows_clients(core))
+        .with("knows_clients", core.knows_clients())
         .with("actions_off", actions_off)
         .with("oldest_waiter", oldest.as_ref().map(status::waiter))
         .with("sync_p99_s", syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)))
         .with("history", history.json())
 }
 
-fn keys(host: &Host<impl Core>, search: &mut Search) -> Object {
+fn keys(host: &Host<impl Backend>, search: &mut Search) -> Object {
     let (table, (mut keys, after)) = (host.core.view().table(), search.take_page());
     keys.retain(|key| table.keys.get(table.keys.find(key)).is_some());
     Object::new()
@@ -150,7 +150,7 @@ fn keys(host: &Host<impl Core>, search: &mut Search) -> Object {
         .with("after", after.map(|(rank, key)| format!("{}:{}", -rank, hex(&key))))
 }
 
-fn one_key(host: &Host<impl Core>, key: &[u8], (queue, after): Page<Waiter>, holders_after: u64) -> Object {
+fn one_key(host: &Host<impl Backend>, key: &[u8], (queue, after): Page<Waiter>, holders_after: u64) -> Object {
     let table = host.core.view().table();
     let (_, mut rest) = table.holders_of(table.keys.find(key), holders_after);
     let holders = Vec::from_iter(rest.by_ref().take(HOLDERS_PER_PAGE));
@@ -162,7 +162,7 @@ fn one_key(host: &Host<impl Core>, key: &[u8], (queue, after): Page<Waiter>, hol
         .with("holders_after", last_token.map(|token| token.to_string()))
 }
 
-fn row(host: &Host<impl Core>, key: &[u8]) -> Object {
+fn row(host: &Host<impl Backend>, key: &[u8]) -> Object {
     let (table, now) = (host.core.view().table(), host.core.view().mode.table_time(host.now));
     let slot = table.keys.find(key);
     let ((holder_count, mut holders), queue) = (table.holders_of(slot, 0), queue_of(table, slot));
@@ -179,6 +179,6 @@ fn row(host: &Host<impl Core>, key: &[u8]) -> Object {
         .with("waited_s", first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)))
 }
 
-fn ticket(host: &Host<impl Core>, number: u32) -> Object {
-    status::ticket(&answers::ticket(host.core, number, host.now), status::knows_clients(host.core))
+fn ticket(host: &Host<impl Backend>, number: u32) -> Object {
+    status::ticket(&answers::ticket(host.core, number, host.now), host.core.knows_clients())
 }

@@ -53,7 +53,7 @@ pub struct Console {
 
 impl Console {
     pub fn new(core: &impl Core, has_actions: bool) -> Self {
-        let replay_until = core.node().map_or(0, |driver| driver.node.raft().log.last_index());
+        let replay_until = core.log_indexes().last;
         Console { actions_off: if has_actions { "" } else { ACTIONS_OFF }, replay_until, ..Console::default() }
     }
 
@@ -61,9 +61,8 @@ impl Console {
     pub fn turn(&mut self, host: &Host<impl Core>) {
         let now = host.now;
         if now >= self.sample_at_ns {
-            let is_replaying = host.core.node().is_some_and(|driver| {
-                driver.node.replica().index < self.replay_until.min(driver.node.raft().log.last_index())
-            });
+            let log = host.core.log_indexes();
+            let is_replaying = log.applied < self.replay_until.min(log.last);
             if !is_replaying {
                 self.history.add(host.core.view().table(), now);
             }

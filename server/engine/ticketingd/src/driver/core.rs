@@ -1,68 +1,67 @@
 //! What the event loop drives: a dispatcher in memory mode, or a node with a data directory.
 
-use ticketing_node::dispatcher::{Dispatcher, Memory, Mode};
+use std::io;
 
-use super::node_driver::NodeDriver;
+use mio::Registry;
+use ticketing_node::dispatcher::{Dispatcher, Memory};
+
+use super::listener::Listener;
+use super::peers::Peers;
 use super::socket::Socket;
+use crate::backend::Backend;
 use crate::failure::Failure;
+use crate::settings::cluster::ClusterSettings;
 
 /// The core of memory mode.
 pub type InMemory = Dispatcher<Socket, Memory>;
 
-pub trait Core {
-    type Mode: Mode;
-
-    fn view(&self) -> &Dispatcher<Socket, Self::Mode>;
-
-    fn dispatcher(&mut self) -> &mut Dispatcher<Socket, Self::Mode>;
+/// The default methods describe memory mode.
+pub trait Core: Backend<Socket = Socket> {
+    /// Whether requests wait in a queue that has a work budget of its own.
+    const QUEUES_REQUESTS: bool = false;
 
     fn feed(&mut self, slot: u32, data: &[u8], now: u64);
 
     /// Return when the next turn is due, or `NEVER`. After an error, nothing more may be sent to clients.
     fn end_turn(&mut self, now: u64) -> Result<u64, Failure>;
 
-    fn node(&self) -> Option<&NodeDriver> {
+    /// Whether the data directory had no log at the start.
+    fn has_new_directory(&self) -> bool {
+        false
+    }
+
+    /// Whether the log from before the start has yet to be applied, and that needs no peers.
+    fn is_replaying(&self) -> bool {
+        false
+    }
+
+    /// Accept the other nodes on the listeners, and dial them from the next turn on.
+    fn start_peers(&mut self, _: &ClusterSettings, _: Vec<Listener>, _: Registry) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn peers_mut(&mut self) -> Option<&mut Peers> {
         None
     }
 
-    fn node_mut(&mut self) -> Option<&mut NodeDriver> {
-        None
+    /// Pass what the peers have sent to the node, through the buffer.
+    fn read_peers(&mut self, _buffer: &mut [u8]) {}
+
+    /// Stop being ready, and begin to transfer the leadership. Return whether a transfer has begun.
+    fn begin_hand_over(&mut self) -> bool {
+        false
     }
 
-    /// Return why `/readyz` answers 503.
-    fn not_ready(&self, now: u64) -> Option<String> {
-        if self.view().is_draining {
-            return Some("draining".into());
-        }
-        self.node()?.not_ready(now)
+    /// Whether another node is known to lead.
+    fn has_handed_over(&self) -> bool {
+        false
     }
 
-    fn pause(&self, now: u64) -> Pause {
-        let (dispatcher, is_restore) = (self.view(), self.node().is_some_and(NodeDriver::is_restore_pause));
-        let left_ns = dispatcher.table().grace_until.unwrap_or(0).saturating_sub(dispatcher.mode.table_time(now));
-        Pause { reason: if is_restore { "restore" } else { "restart_grace" }, left_ns }
-    }
-}
-
-/// A time in which the server queues requests but grants nothing.
-pub struct Pause {
-    /// `restart_grace` after a start without data, and `restore` after a restore or recovery.
-    pub reason: &'static str,
-    /// 0 if there is no pause.
-    pub left_ns: u64,
+    /// Leave the peers, and finish all queued writes, unless the disk hangs.
+    fn close(&mut self) {}
 }
 
 impl Core for InMemory {
-    type Mode = Memory;
-
-    fn view(&self) -> &Self {
-        self
-    }
-
-    fn dispatcher(&mut self) -> &mut Self {
-        self
-    }
-
     fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
         Dispatcher::feed(self, slot, data, now);
     }

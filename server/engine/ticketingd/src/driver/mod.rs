@@ -17,7 +17,7 @@ pub mod peers;
 mod queues;
 pub mod shortage;
 pub mod signals;
-pub mod snapshot_waiters;
+mod snapshot_waiters;
 pub mod socket;
 mod source;
 pub mod system;
@@ -137,15 +137,16 @@ impl<C: Core> Server<C> {
         let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
         let peer_listeners = Listener::bind_published("--peer-listen", peer_listen)?;
         let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
-        if let Some((node, cluster)) = core.node_mut().zip(settings.cluster.as_ref()) {
-            node.start_peers(cluster, peer_listeners, peer_tls, poll.registry().try_clone()?)?;
+        if let Some(cluster) = &settings.cluster {
+            core.start_peers(cluster, peer_listeners, poll.registry().try_clone()?)?;
+            core.peers_mut().into_iter().zip(&peer_tls).for_each(|(peers, tls)| peers.use_tls(tls));
         }
         let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
         let mut listeners = bind("--listen", &settings.listen)?;
         let mut web = Web::new(settings, &core);
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen)?;
         web.process.expiries = expiries;
-        if let Some((peers, cluster)) = core.node_mut().and_then(NodeDriver::peers_mut).zip(settings.cluster.as_ref()) {
+        if let Some((peers, cluster)) = core.peers_mut().zip(settings.cluster.as_ref()) {
             let listening = web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
             peers.own_console = console::announced(listening, cluster);
         }
@@ -208,10 +209,10 @@ impl<C: Core> Server<C> {
 
     /// If this node leads a cluster, transfer the leadership, and wait a moment for the next leader.
     pub fn hand_over(&mut self) -> Result<(), Failure> {
-        if self.core.node_mut().is_some_and(NodeDriver::begin_hand_over) {
+        if self.core.begin_hand_over() {
             let until_ns = clock_ns() + TRANSFER_NS;
             self.due_ns = 0;
-            while clock_ns() < until_ns && !self.core.node().is_some_and(NodeDriver::has_handed_over) {
+            while clock_ns() < until_ns && !self.core.has_handed_over() {
                 self.due_ns = self.due_ns.min(until_ns);
                 self.turn()?;
             }
@@ -233,9 +234,7 @@ impl<C: Core> Server<C> {
         for slot in dispatcher.connections.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
             dispatcher.remove(slot);
         }
-        if let Some(node) = self.core.node_mut() {
-            node.close();
-        }
+        self.core.close();
     }
 
     /// Have the secret, access and TLS files read again.
@@ -257,9 +256,7 @@ impl<C: Core> Server<C> {
         if now >= self.tick_ns {
             self.tick(now);
         }
-        if let Some(node) = self.core.node_mut() {
-            node.read_peers(&mut self.buffer);
-        }
+        self.core.read_peers(&mut self.buffer);
         self.read_handshakes(now);
         let bytes = self.read_clients(SHARED_BYTES / busy.max(1), now);
         self.accept(now);
@@ -269,16 +266,15 @@ impl<C: Core> Server<C> {
             self.core.dispatcher().discount_stall(now - self.stalls_at_ns, now);
             self.web.discount_stall(now - self.stalls_at_ns);
             self.admin.iter_mut().for_each(|admin| admin.discount_stall(now - self.stalls_at_ns));
-            if let Some(peers) = self.core.node_mut().and_then(NodeDriver::peers_mut) {
+            if let Some(peers) = self.core.peers_mut() {
                 peers.discount_stall(now - self.stalls_at_ns);
             }
         }
         self.stalls_at_ns = now + GAP_NS_MAX;
         self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
-        // A node's queue has a work budget of its own.
-        match self.core.node() {
-            None => self.pace.measured(bytes, clock_ns() - now),
-            Some(_) => self.queues.unpark(self.core.dispatcher()),
+        match C::QUEUES_REQUESTS {
+            true => self.queues.unpark(self.core.dispatcher()),
+            false => self.pace.measured(bytes, clock_ns() - now),
         }
         while let Some(slot) = self.core.dispatcher().next_with_news() {
             self.write(slot, now);
@@ -321,7 +317,7 @@ impl<C: Core> Server<C> {
                 Source::Visitor(number) => self.web.on_event(number, event),
                 Source::Caller(number) => self.admin.iter_mut().for_each(|admin| admin.on_event(number, event)),
                 Source::Peer(number) => {
-                    if let Some(peers) = self.core.node_mut().and_then(NodeDriver::peers_mut) {
+                    if let Some(peers) = self.core.peers_mut() {
                         peers.on_event(number, event);
                     }
                 }

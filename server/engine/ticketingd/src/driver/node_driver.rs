@@ -11,8 +11,9 @@ use mio::{Registry, Waker};
 use ticketing_node::cluster::effects::Interpreter;
 use ticketing_node::cluster::node::ClusterNode;
 use ticketing_node::cluster::serving::Serving;
+use ticketing_node::cluster::status::ClusterStatus;
 use ticketing_node::cluster::values::{Compacted, File};
-use ticketing_node::dispatcher::{Dispatcher, Secret};
+use ticketing_node::dispatcher::{Connection, Dispatcher};
 use ticketing_node::explain;
 use ticketing_node::log::{Level, Log, Value};
 use ticketing_node::raft::messages::{Body, Message};
@@ -27,14 +28,13 @@ use super::machine::{Event, Inbox, RealMachine};
 use super::node_watch::{is_restore_pause, NodeWatch};
 use super::open_node::{failure, lock, open_node, OpenedNode};
 use super::peers::{Peers, Plumbing, Unreadable};
-use super::snapshot_waiters::{SnapshotWaiters, Waiter};
+use super::snapshot_waiters::SnapshotWaiters;
 use super::socket::Socket;
 use super::system::clock_ns;
 use super::{disk, memory};
+use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
 use crate::failure::{Failure, EXIT_DATA_DIR, EXIT_DISK};
-use crate::metrics::node::NodeCounts;
 use crate::settings::cluster::ClusterSettings;
-use crate::settings::tls::Tls;
 use crate::settings::Settings;
 
 /// A leader's snapshot of up to this size is decoded on the event loop.
@@ -43,10 +43,9 @@ const DECODE_AT_ONCE_BYTES: usize = 256 << 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct NodeDriver {
-    pub node: ClusterNode<Socket>,
-    pub counts: NodeCounts,
-    /// Whether the directory had no log at the start.
-    pub is_new: bool,
+    node: ClusterNode<Socket>,
+    counts: NodeCounts,
+    is_new: bool,
     interpreter: Interpreter,
     machine: RealMachine,
     events: Receiver<Event>,
@@ -58,7 +57,7 @@ pub struct NodeDriver {
     /// The senders of the snapshots that are being decoded.
     decoding: Vec<u64>,
     /// Whether the node is about to stop.
-    pub is_leaving: bool,
+    is_leaving: bool,
     /// Whether the log from before the start has been applied.
     has_replayed: bool,
 }
@@ -104,109 +103,8 @@ impl NodeDriver {
         })
     }
 
-    /// Accept the other nodes on `listeners`, and dial them from the next turn on.
-    pub fn start_peers(
-        &mut self,
-        cluster: &ClusterSettings,
-        listeners: Vec<Listener>,
-        tls: Option<Tls>,
-        registry: Registry,
-    ) -> io::Result<()> {
-        let RealMachine { inbox, reader, reading, .. } = &self.machine;
-        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
-        self.machine.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
-        tls.iter().for_each(|tls| self.use_peer_tls(tls));
-        Ok(())
-    }
-
-    pub fn peers(&self) -> Option<&Peers> {
+    fn peers(&self) -> Option<&Peers> {
         self.machine.peers.as_ref()
-    }
-
-    pub fn peers_mut(&mut self) -> Option<&mut Peers> {
-        self.machine.peers.as_mut()
-    }
-
-    /// Use other secrets. The next turn closes the connections of removed ones.
-    pub fn use_cluster_secrets(&mut self, secrets: &[Secret]) {
-        self.machine.peers.iter_mut().for_each(|peers| peers.use_secrets(secrets));
-    }
-
-    pub fn use_peer_tls(&mut self, tls: &Tls) {
-        self.machine.peers.iter_mut().for_each(|peers| peers.use_tls(tls));
-    }
-
-    /// Pass what the peers have sent to the node, through `buffer`.
-    pub fn read_peers(&mut self, buffer: &mut [u8]) {
-        let Some(peers) = &mut self.machine.peers else { return };
-        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
-        peers.read(&mut self.node, buffer);
-        for (message, file) in std::mem::take(&mut peers.snapshots) {
-            if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
-                self.decoding.push(message.sender);
-                self.machine.decode_snapshot(message, file);
-            } else {
-                self.node.step_snapshot(&message, file, clock_ns());
-            }
-        }
-    }
-
-    /// Stop being ready, and begin to transfer the leadership. Return whether a transfer has begun.
-    pub fn begin_hand_over(&mut self) -> bool {
-        self.is_leaving = true;
-        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
-    }
-
-    /// Whether another node is known to lead.
-    pub fn has_handed_over(&self) -> bool {
-        let raft = self.node.raft();
-        !raft.is_leader() && raft.named_leader(raft.now_ns).is_some()
-    }
-
-    /// Whether the node has applied the log from before its start, or can't do that without its peers.
-    pub fn has_replayed(&self) -> bool {
-        self.has_replayed || self.peers().is_some()
-    }
-
-    pub fn not_ready(&self, now: u64) -> Option<String> {
-        if self.is_leaving {
-            return Some("draining".into());
-        }
-        self.watch.not_ready(&self.node, self.peers(), now)
-    }
-
-    pub fn slow_sync_ns(&self, now: u64) -> Option<u64> {
-        self.watch.slow_sync_ns(&self.node, now)
-    }
-
-    pub fn is_restore_pause(&self) -> bool {
-        is_restore_pause(&self.node)
-    }
-
-    /// Ask for the file of a snapshot that covers all entries applied so far. A turn must follow.
-    pub fn snapshot_now(&mut self) -> Waiter {
-        let raft = self.node.raft();
-        let waiter = self.snapshot_waiters.add(raft.applied);
-        match raft.snapshot.as_ref().filter(|snapshot| snapshot.index >= raft.applied) {
-            _ if raft.applied == 0 => self.snapshot_waiters.fail("no entry has been applied yet"),
-            Some(snapshot) => match self.interpreter.file_of(snapshot) {
-                Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
-                None => self.machine.read_snapshot(snapshot.index, None),
-            },
-            None => self.node.request_snapshot(),
-        }
-        waiter
-    }
-
-    /// Leave the peers, and finish all queued writes, unless the disk hangs.
-    pub fn close(&mut self) {
-        if let Some(peers) = self.machine.peers.take() {
-            peers.stop(&mut self.node);
-        }
-        if !self.machine.writer.close(CLOSE_TIMEOUT) {
-            let text = format!("{}: a write has hung for {} s", self.watch.path, CLOSE_TIMEOUT.as_secs());
-            self.node.serving.log.always(Level::Error, "disk", &text, Vec::new());
-        }
     }
 
     fn fail(&mut self, code: u8, reason: &str) -> Failure {
@@ -396,7 +294,8 @@ impl NodeDriver {
     }
 }
 
-impl Core for NodeDriver {
+impl Backend for NodeDriver {
+    type Socket = Socket;
     type Mode = Serving;
 
     fn view(&self) -> &Dispatcher<Socket, Serving> {
@@ -405,6 +304,125 @@ impl Core for NodeDriver {
 
     fn dispatcher(&mut self) -> &mut Dispatcher<Socket, Serving> {
         &mut self.node.serving
+    }
+
+    fn report(&self, now: u64) -> Option<NodeReport<'_>> {
+        let (node, peers, status) = (&self.node, self.peers(), ClusterStatus::of(&self.node));
+        Some(NodeReport {
+            is_in_cluster: !node.settings.is_durable_alone,
+            counts: &self.counts,
+            redirects: &node.serving.mode.redirects,
+            log_room_bytes: node.log_room().left().min(self.counts.disk_room_bytes as u64),
+            slow_sync_ns: self.watch.slow_sync_ns(node, now),
+            round_trips_ns: peers.map_or(Vec::new(), Peers::round_trips_ns),
+            leader_console: peers.zip(status.leader_slot).map_or(&[], |(peers, slot)| peers.console_address(slot)),
+            status,
+        })
+    }
+
+    fn not_ready(&self, now: u64) -> Option<String> {
+        self.is_stopping().then(|| "draining".into()).or_else(|| self.watch.not_ready(&self.node, self.peers(), now))
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_leaving || self.view().is_draining
+    }
+
+    fn pause(&self, now: u64) -> Pause {
+        Pause::of(self.view(), is_restore_pause(&self.node), now)
+    }
+
+    fn knows_clients(&self) -> bool {
+        self.node.raft().is_leader()
+    }
+
+    fn connection_of(&self, client: u64) -> Option<&Connection<Socket>> {
+        self.view().connection_of(client).filter(|it| it.is_served_by_node())
+    }
+
+    fn log_indexes(&self) -> LogIndexes {
+        let raft = self.node.raft();
+        LogIndexes { snapshot: raft.snapshot_index(), applied: self.node.replica().index, last: raft.log.last_index() }
+    }
+
+    fn transfer(&mut self, slot: Option<u8>, now: u64) -> bool {
+        self.node.transfer(slot, now)
+    }
+
+    fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {
+        let raft = self.node.raft();
+        let waiter = self.snapshot_waiters.add(raft.applied);
+        match raft.snapshot.as_ref().filter(|snapshot| snapshot.index >= raft.applied) {
+            _ if raft.applied == 0 => self.snapshot_waiters.fail("no entry has been applied yet"),
+            Some(snapshot) => match self.interpreter.file_of(snapshot) {
+                Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
+                None => self.machine.read_snapshot(snapshot.index, None),
+            },
+            None => self.node.request_snapshot(),
+        }
+        Some(waiter)
+    }
+}
+
+impl Core for NodeDriver {
+    const QUEUES_REQUESTS: bool = true;
+
+    fn has_new_directory(&self) -> bool {
+        self.is_new
+    }
+
+    fn is_replaying(&self) -> bool {
+        !self.has_replayed && self.peers().is_none()
+    }
+
+    fn start_peers(
+        &mut self,
+        cluster: &ClusterSettings,
+        listeners: Vec<Listener>,
+        registry: Registry,
+    ) -> io::Result<()> {
+        let RealMachine { inbox, reader, reading, .. } = &self.machine;
+        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
+        self.machine.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
+        Ok(())
+    }
+
+    fn peers_mut(&mut self) -> Option<&mut Peers> {
+        self.machine.peers.as_mut()
+    }
+
+    fn read_peers(&mut self, buffer: &mut [u8]) {
+        let Some(peers) = &mut self.machine.peers else { return };
+        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
+        peers.read(&mut self.node, buffer);
+        for (message, file) in std::mem::take(&mut peers.snapshots) {
+            if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
+                self.decoding.push(message.sender);
+                self.machine.decode_snapshot(message, file);
+            } else {
+                self.node.step_snapshot(&message, file, clock_ns());
+            }
+        }
+    }
+
+    fn begin_hand_over(&mut self) -> bool {
+        self.is_leaving = true;
+        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
+    }
+
+    fn has_handed_over(&self) -> bool {
+        let raft = self.node.raft();
+        !raft.is_leader() && raft.named_leader(raft.now_ns).is_some()
+    }
+
+    fn close(&mut self) {
+        if let Some(peers) = self.machine.peers.take() {
+            peers.stop(&mut self.node);
+        }
+        if !self.machine.writer.close(CLOSE_TIMEOUT) {
+            let text = format!("{}: a write has hung for {} s", self.watch.path, CLOSE_TIMEOUT.as_secs());
+            self.node.serving.log.always(Level::Error, "disk", &text, Vec::new());
+        }
     }
 
     fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
@@ -424,13 +442,5 @@ impl Core for NodeDriver {
         }
         let due_ns = due_ns.min(self.serve_peers(now)?);
         Ok(if self.after_turn(now) { now } else { due_ns })
-    }
-
-    fn node(&self) -> Option<&NodeDriver> {
-        Some(self)
-    }
-
-    fn node_mut(&mut self) -> Option<&mut NodeDriver> {
-        Some(self)
     }
 }

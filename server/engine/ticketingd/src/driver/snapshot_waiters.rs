@@ -1,11 +1,10 @@
 //! Tracks the callers that wait for a snapshot, such as a backup.
 
-use std::sync::mpsc::{channel, Receiver, Sender};
+use std::sync::mpsc::{channel, Sender};
 
 use ticketing_node::cluster::values::File;
 
-/// Gets a snapshot's file, or the reason why none was made, at the end of some turn.
-pub type Waiter = Receiver<Result<File, String>>;
+use crate::backend::SnapshotWaiter;
 
 /// Each waiter has the entry that its snapshot must cover.
 #[derive(Default)]
@@ -16,7 +15,7 @@ impl SnapshotWaiters {
         self.0.is_empty()
     }
 
-    pub fn add(&mut self, index: u64) -> Waiter {
+    pub fn add(&mut self, index: u64) -> SnapshotWaiter {
         let (sender, waiter) = channel();
         self.0.push((index, sender));
         waiter

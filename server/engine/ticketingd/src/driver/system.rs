@@ -22,7 +22,6 @@ pub fn lower_priority_of_thread() {
 
 #[cfg(unix)]
 mod platform {
-    use std::os::unix::fs::MetadataExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     use std::path::Path;
 
@@ -49,11 +48,6 @@ mod platform {
 
     pub fn cpu_clock_ns() -> u64 {
         read(ClockId::ProcessCPUTime)
-    }
-
-    /// Whether every user can read or write a file.
-    pub fn is_public(path: &Path) -> bool {
-        path.metadata().is_ok_and(|found| found.mode() & 0o007 != 0)
     }
 
     pub fn file_limit() -> u64 {
@@ -117,7 +111,7 @@ mod platform {
     }
 }
 
-/// Windows has no limit on descriptors, no file modes and no systemd.
+/// Windows has no limit on descriptors and no systemd.
 #[cfg(not(unix))]
 mod platform {
     use std::sync::LazyLock;
@@ -128,10 +122,6 @@ mod platform {
     pub fn clock_ns() -> u64 {
         static START: LazyLock<Instant> = LazyLock::new(Instant::now);
         START.elapsed().as_nanos() as u64
-    }
-
-    pub fn is_public(_: &std::path::Path) -> bool {
-        false
     }
 
     pub fn raise_file_limit(_: &ticketing_node::dispatcher::Limits) -> Option<String> {

@@ -30,7 +30,7 @@ impl<C: Core> Server<C> {
                         of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
                     }
                     Door::Status => self.web.guards.pages.iter_mut().for_each(|guard| guard.replace(&secrets)),
-                    Door::Peers => self.core.node_mut().into_iter().for_each(|node| node.use_cluster_secrets(&secrets)),
+                    Door::Peers => self.core.peers_mut().into_iter().for_each(|peers| peers.use_secrets(&secrets)),
                 }
                 for warning in secrets::weak(&secrets) {
                     self.log().always(Level::Warning, "settings", &warning, Vec::new());
@@ -43,7 +43,7 @@ impl<C: Core> Server<C> {
             Update::Tls(file, tls) => {
                 match file {
                     watch::ADMIN_TLS => self.admin.iter_mut().for_each(|admin| admin.tls = Some(tls.configs.clone())),
-                    watch::PEER_TLS => self.core.node_mut().into_iter().for_each(|node| node.use_peer_tls(&tls)),
+                    watch::PEER_TLS => self.core.peers_mut().into_iter().for_each(|peers| peers.use_tls(&tls)),
                     _ => self.tls = Some(tls.configs),
                 }
                 let expiries = &mut self.web.process.expiries;

@@ -145,7 +145,8 @@ impl Settings {
         Err(wrong!("{} {exposed}: other machines may connect, so the server needs {needs}", given.called("listen")))
     }
 
-    pub fn warnings(&self, given: &Given) -> Vec<String> {
+    /// `allowed_memory` is the system's limit on the memory of this process, and its source.
+    pub fn warnings(&self, given: &Given, allowed_memory: Option<(u64, &str)>) -> Vec<String> {
         let mut found = self.access.warnings();
         found.extend(self.cluster.iter().flat_map(ClusterSettings::warnings));
         found.extend(public_file(&self.access.secret_file));
@@ -164,14 +165,14 @@ impl Settings {
         }
         found.extend(self.status.warnings(given, &self.http_listen));
         found.extend(self.admin.warnings(given, self.status.has_console));
-        found.extend(self.memory.warnings(crate::driver::memory::allowed()));
+        found.extend(self.memory.warnings(allowed_memory));
         [found, given.warnings.clone()].concat()
     }
 }
 
 /// Return a warning if a file of secrets is open to all users.
 fn public_file(path: &Option<PathBuf>) -> Option<String> {
-    let path = path.as_ref().filter(|path| crate::driver::system::is_public(path))?;
+    let path = path.as_ref().filter(|path| permissions::is_public(path))?;
     Some(format!("every user of this machine can read or write {}", path.display()))
 }
 

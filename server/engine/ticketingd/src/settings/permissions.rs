@@ -6,7 +6,7 @@ use std::path::Path;
 use ticketing_node::explain;
 
 #[cfg(unix)]
-pub use self::unix::directory_obstacle;
+pub use self::unix::{directory_obstacle, is_public};
 #[cfg(unix)]
 use self::unix::{for_this_user, who_may_read};
 
@@ -25,6 +25,11 @@ pub fn directory_problem(path: &Path, error: &io::Error) -> Option<String> {
 #[cfg(not(unix))]
 pub fn directory_obstacle(_: &Path) -> Option<String> {
     None
+}
+
+#[cfg(not(unix))]
+pub fn is_public(_: &Path) -> bool {
+    false
 }
 
 #[cfg(not(unix))]
@@ -51,6 +56,11 @@ mod unix {
     const GIVE_ACCESS: &str = "give that user access to it";
     /// Linux follows as many symbolic links.
     const LINKS_MAX: usize = 40;
+
+    /// Whether every user can read or write a file.
+    pub fn is_public(path: &Path) -> bool {
+        path.metadata().is_ok_and(|found| found.mode() & 0o007 != 0)
+    }
 
     pub fn who_may_read(path: &Path) -> String {
         match closed_parent(path, LINKS_MAX) {
