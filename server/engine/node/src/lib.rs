@@ -12,7 +12,7 @@
 //! ```text
 //! loop:
 //!     wait for input, or until `due`
-//!     a client's bytes:         node.feed(slot, data, now)
+//!     a client's bytes:         node.feed(handle, data, now)
 //!     a peer comes or goes:     node.peer_up(hello, now), node.peer_down(node_id)
 //!     a peer's message:         node.step(message, now), or step_snapshot once its whole file is there
 //!     a save is on disk:        interpreter.synced(number, machine), node.synced(number, now)

@@ -15,7 +15,7 @@ fn id(py: Python<'_>, number: u64) -> Bound<'_, PyBytes> {
 }
 
 fn names<'py>(py: Python<'py>, table: &Table, names: &Names) -> PyResult<Bound<'py, PyTuple>> {
-    PyTuple::new(py, names.slots().iter().map(|&slot| PyBytes::new(py, table.keys.bytes(slot))))
+    PyTuple::new(py, names.cells().iter().map(|&cell| PyBytes::new(py, table.keys.bytes(cell))))
 }
 
 /// Return a ticket as a tuple with the fields of `TicketRecord`.
@@ -73,13 +73,13 @@ pub fn holders<'py>(
 /// among the holders. Return None if the key is free and has no waiters.
 #[allow(clippy::type_complexity)]
 #[pyfunction]
-pub fn slot_of(table: &PyTable, key: &[u8]) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
+pub fn cell_of(table: &PyTable, key: &[u8]) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
     let table = table.read()?;
-    let Some(slot) = table.keys.get(table.keys.find(key)) else { return Ok(None) };
-    let (attached, detached) = table.queues.get(slot.queue).map_or((0, 0), |it| (it.attached(), it.detached));
-    Ok(Some(match table.holders_with(slot.ticket) {
+    let Some(cell) = table.keys.get(table.keys.find(key)) else { return Ok(None) };
+    let (attached, detached) = table.queues.get(cell.queue).map_or((0, 0), |it| (it.attached(), it.detached));
+    Ok(Some(match table.holders_with(cell.ticket) {
         Some(holders) => (attached, detached, holders.tickets.len(), Some(holders.limit())),
-        None if slot.ticket == NONE => (attached, detached, 0, None),
+        None if cell.ticket == NONE => (attached, detached, 0, None),
         None => (attached, detached, 1, Some(1)),
     }))
 }
@@ -138,11 +138,11 @@ pub fn queue<'py>(
     limit: usize,
 ) -> PyResult<Vec<Bound<'py, PyTuple>>> {
     let table = table.read()?;
-    let slot = table.keys.find(key);
-    if slot == NONE || table.keys[slot].queue == NONE {
+    let cell = table.keys.find(key);
+    if cell == NONE || table.keys[cell].queue == NONE {
         return Ok(Vec::new());
     }
-    let queue = &table.queues[table.keys[slot].queue];
+    let queue = &table.queues[table.keys[cell].queue];
     queue.attached_after(joined).take(limit).map(|number| waiter_row(py, table, number)).collect()
 }
 

@@ -57,7 +57,7 @@ impl PyNode {
         guarded(|| call(&mut self.node.borrow_mut()))
     }
 
-    /// Call the dispatcher with the slot of a connection that has not been removed.
+    /// Call the dispatcher with the handle of a connection that has not been removed.
     fn on_connection<T>(&self, number: u64, call: impl FnOnce(&mut Node, u32) -> T) -> PyResult<T> {
         self.run(|node| {
             assert_eq!(node.serving.connections[number as u32].number, number, "the connection was removed");
@@ -303,36 +303,36 @@ impl PyNode {
         let entropy = entropy.get(..size_of::<Entropy>()).and_then(|bytes| bytes.try_into().ok());
         let entropy = entropy.ok_or_else(|| PyValueError::new_err("a connection needs more random bytes"))?;
         self.run(|node| {
-            let slot = node.serving.open(Socket::default(), peer, "tcp", entropy, now_ns);
-            node.serving.connections[slot].number
+            let handle = node.serving.open(Socket::default(), peer, "tcp", entropy, now_ns);
+            node.serving.connections[handle].number
         })
     }
 
     fn is_paused(&self, number: u64) -> PyResult<bool> {
-        self.on_connection(number, |node, slot| node.serving.connections[slot].state == State::Paused)
+        self.on_connection(number, |node, handle| node.serving.connections[handle].state == State::Paused)
     }
 
     fn part_bytes(&self, number: u64) -> PyResult<usize> {
-        self.on_connection(number, |node, slot| node.serving.part_bytes(slot))
+        self.on_connection(number, |node, handle| node.serving.part_bytes(handle))
     }
 
     fn feed(&self, number: u64, data: &[u8], now_ns: u64) -> PyResult<()> {
-        self.on_connection(number, |node, slot| node.feed(slot, data, now_ns))
+        self.on_connection(number, |node, handle| node.feed(handle, data, now_ns))
     }
 
     fn eof(&self, number: u64, now_ns: u64) -> PyResult<()> {
-        self.on_connection(number, |node, slot| node.serving.eof(slot, now_ns))
+        self.on_connection(number, |node, handle| node.serving.eof(handle, now_ns))
     }
 
     fn announce(&self, number: u64) -> PyResult<()> {
-        self.on_connection(number, |node, slot| node.serving.announce(slot))
+        self.on_connection(number, |node, handle| node.serving.announce(handle))
     }
 
     fn take_outputs(&self) -> PyResult<Vec<(u64, Vec<u8>, &'static str)>> {
         self.run(|node| {
             let next = || {
-                let slot = node.serving.next_with_news()?;
-                let connection = &mut node.serving.connections[slot];
+                let handle = node.serving.next_with_news()?;
+                let connection = &mut node.serving.connections[handle];
                 let (socket, output) = connection.output();
                 let data = output[std::mem::replace(&mut socket.shown, output.len())..].to_vec();
                 let close = match connection.state {
@@ -347,13 +347,13 @@ impl PyNode {
     }
 
     fn wrote(&self, number: u64, size: usize, is_blocked: bool, now_ns: u64) -> PyResult<()> {
-        self.on_connection(number, |node, slot| {
-            node.serving.connections[slot].socket.shown -= size;
-            node.serving.wrote(slot, size, is_blocked, now_ns);
+        self.on_connection(number, |node, handle| {
+            node.serving.connections[handle].socket.shown -= size;
+            node.serving.wrote(handle, size, is_blocked, now_ns);
         })
     }
 
     fn remove(&self, number: u64) -> PyResult<()> {
-        self.on_connection(number, |node, slot| node.serving.remove(slot))
+        self.on_connection(number, |node, handle| node.serving.remove(handle))
     }
 }

@@ -33,9 +33,9 @@ impl Table {
     /// Whether a set has a key outside the prefix. `forbids` has checked the key that was named.
     #[inline(always)]
     pub(crate) fn is_outside(&self, link: u32, keys: &Names) -> bool {
-        let Names::Several(slots) = keys else { return false };
+        let Names::Several(cells) = keys else { return false };
         let prefix = self.links[link].prefix();
-        !prefix.is_empty() && !slots.iter().all(|&slot| self.keys.bytes(slot).starts_with(prefix))
+        !prefix.is_empty() && !cells.iter().all(|&cell| self.keys.bytes(cell).starts_with(prefix))
     }
 
     #[cold]

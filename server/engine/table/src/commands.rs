@@ -13,24 +13,24 @@ use crate::wire::{self, Command, LEASE_BYTES, LIMIT_BYTES, SET_KEYS_MAX};
 
 const WAITERS_PER_REQUEST_ID: usize = 16;
 
-/// The keys in a request, and their slots in the key table. A key has a slot only if it is held or
+/// The keys in a request, and their cells in the key table. A key has a cell only if it is held or
 /// has waiters.
 struct Named<'a> {
     keys: [&'a [u8]; SET_KEYS_MAX],
-    slots: [u32; SET_KEYS_MAX],
+    cells: [u32; SET_KEYS_MAX],
     count: usize,
 }
 
 impl<'a> Named<'a> {
     #[inline(always)]
-    fn one(key: &'a [u8], slot: u32) -> Self {
-        let mut named = Named { keys: [b""; SET_KEYS_MAX], slots: [NONE; SET_KEYS_MAX], count: 1 };
-        (named.keys[0], named.slots[0]) = (key, slot);
+    fn one(key: &'a [u8], cell: u32) -> Self {
+        let mut named = Named { keys: [b""; SET_KEYS_MAX], cells: [NONE; SET_KEYS_MAX], count: 1 };
+        (named.keys[0], named.cells[0]) = (key, cell);
         named
     }
 
-    fn slots(&self) -> &[u32] {
-        &self.slots[..self.count]
+    fn cells(&self) -> &[u32] {
+        &self.cells[..self.count]
     }
 
     fn op(&self, single: Op, set: Op) -> Op {
@@ -104,14 +104,14 @@ impl Table {
         let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
         let may_be_plain = link != NONE && !self.is_behind;
         while !commands.is_empty() {
-            let (done, slot) = if may_be_plain { self.execute_plain(link, commands, data, now) } else { (0, None) };
+            let (done, cell) = if may_be_plain { self.execute_plain(link, commands, data, now) } else { (0, None) };
             let [command, rest @ ..] = &commands[done..] else { return };
-            let goes_on = match slot {
-                Some(slot) if command.op == wire::ACQUIRE => {
-                    self.acquire_one(link, command, command.tail(data), slot, now)
+            let goes_on = match cell {
+                Some(cell) if command.op == wire::ACQUIRE => {
+                    self.acquire_one(link, command, command.tail(data), cell, now)
                 }
-                Some(slot) => {
-                    self.release(link, command.request_id, command.operand, slot, now);
+                Some(cell) => {
+                    self.release(link, command.request_id, command.operand, cell, now);
                     true
                 }
                 None => (is_restricted && self.forbids(link, command, data)) || self.execute(link, command, data, now),
@@ -158,14 +158,14 @@ impl Table {
     /// Call `end_overdue`, after removing a command's own shared ticket if it has expired.
     #[cold]
     fn end_overdue_for(&mut self, link: u32, command: &Command, data: &[u8], now: u64) {
-        let Some(slot) = command.keys(data).next().map(|key| self.keys.find(key)) else { return };
+        let Some(cell) = command.keys(data).next().map(|key| self.keys.find(key)) else { return };
         let own = match command.op {
             wire::ACQUIRE | wire::ACQUIRE_SET | wire::ACQUIRE_LIMITED => {
-                self.owned(slot, self.links[link].client, command.request_id)
+                self.owned(cell, self.links[link].client, command.request_id)
             }
-            wire::CANCEL => self.owned(slot, self.links[link].client, command.operand),
+            wire::CANCEL => self.owned(cell, self.links[link].client, command.operand),
             wire::INSPECT => NONE,
-            _ => self.held(slot, command.operand),
+            _ => self.held(cell, command.operand),
         };
         if self.holders_with(own).is_some() && self.lease_end(own) <= now {
             self.lease_over(own, now);
@@ -176,10 +176,10 @@ impl Table {
     // Keys
 
     fn named<'a>(&self, tail: &'a [u8]) -> Named<'a> {
-        let mut named = Named { keys: [b""; SET_KEYS_MAX], slots: [NONE; SET_KEYS_MAX], count: 0 };
+        let mut named = Named { keys: [b""; SET_KEYS_MAX], cells: [NONE; SET_KEYS_MAX], count: 0 };
         for key in wire::keys(tail) {
             named.keys[named.count] = key;
-            named.slots[named.count] = self.keys.find(key);
+            named.cells[named.count] = self.keys.find(key);
             named.count += 1;
         }
         named
@@ -187,8 +187,8 @@ impl Table {
 
     /// Whether the key can be granted to a new request with this limit immediately.
     #[inline(always)]
-    fn is_free(&self, slot: u32, limit: u16) -> bool {
-        slot == NONE || (self.has_room(slot, limit) && self.first_waiter(slot) == NONE)
+    fn is_free(&self, cell: u32, limit: u16) -> bool {
+        cell == NONE || (self.has_room(cell, limit) && self.first_waiter(cell) == NONE)
     }
 
     fn answer(&mut self, link: u32, op: u8, request_id: u64, counted: Op, answer: Answer) {
@@ -199,8 +199,8 @@ impl Table {
     // Acquire
 
     #[inline(never)]
-    fn acquire_one(&mut self, link: u32, command: &Command, key: &[u8], slot: u32, now: u64) -> bool {
-        self.acquire(link, command.request_id, command.operand, &Named::one(key, slot), 1, now)
+    fn acquire_one(&mut self, link: u32, command: &Command, key: &[u8], cell: u32, now: u64) -> bool {
+        self.acquire(link, command.request_id, command.operand, &Named::one(key, cell), 1, now)
     }
 
     #[inline(always)]
@@ -211,8 +211,8 @@ impl Table {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
         let client = self.links[link].client;
-        let held = self.owned(named.slots[0], client, request_id);
-        if held != NONE && self.tickets[held].keys.slots() == named.slots() {
+        let held = self.owned(named.cells[0], client, request_id);
+        if held != NONE && self.tickets[held].keys.cells() == named.cells() {
             self.tickets[held].began_ns = now;
             self.set_lease_end(held, self.lease_end(held).max(now + u64::from(lease_ms) * MS));
             wire::granted(&mut self.links[link].out, request_id, self.tickets[held].token, 0);
@@ -222,7 +222,7 @@ impl Table {
         let mut same_id = 0;
         let again = self.waiters_of(client, request_id).find(|&waiter| {
             same_id += 1;
-            self.waiters[waiter].keys.slots() == named.slots()
+            self.waiters[waiter].keys.cells() == named.cells()
         });
         if let Some(waiter) = again {
             self.attach(waiter, link, wait_ms, lease_ms, now);
@@ -231,7 +231,7 @@ impl Table {
         if u64::from(lease_ms) > self.limits.max_lease_ms() {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
-        let is_free = self.grace_until.is_none() && named.slots().iter().all(|&slot| self.is_free(slot, limit));
+        let is_free = self.grace_until.is_none() && named.cells().iter().all(|&cell| self.is_free(cell, limit));
         if (is_free || limit > 1) && (self.held_keys + named.count) as u64 > self.limits.held_keys() {
             self.overloaded(link, op, request_id, "held_keys", self.limits.held_keys());
         } else if is_free {
@@ -252,16 +252,16 @@ impl Table {
         true
     }
 
-    /// Return each key's slot number, creating any missing slots.
+    /// Return each key's cell number, creating any missing cells.
     #[inline(always)]
     fn names(&mut self, named: &Named, limit: u16) -> Names {
-        let mut slots = named.slots;
-        for (slot, key) in slots.iter_mut().zip(&named.keys[..named.count]) {
-            if *slot == NONE {
-                *slot = self.keys.find_or_add(key);
+        let mut cells = named.cells;
+        for (cell, key) in cells.iter_mut().zip(&named.keys[..named.count]) {
+            if *cell == NONE {
+                *cell = self.keys.find_or_add(key);
             }
         }
-        Names::new(&slots[..named.count], limit)
+        Names::new(&cells[..named.count], limit)
     }
 
     /// Handle a resent acquire request. The waiter keeps its place in the queue.
@@ -282,12 +282,12 @@ impl Table {
             return Some(("waiters", limit));
         }
         let limit = self.limits.waiters_per_key();
-        let is_full = |&slot: &u32| {
-            slot != NONE && self.keys[slot].queue != NONE && {
-                self.queues[self.keys[slot].queue].len() as u64 >= limit
+        let is_full = |&cell: &u32| {
+            cell != NONE && self.keys[cell].queue != NONE && {
+                self.queues[self.keys[cell].queue].len() as u64 >= limit
             }
         };
-        if named.slots().iter().any(is_full) {
+        if named.cells().iter().any(is_full) {
             return Some(("waiters_per_key", limit));
         }
         (same_id >= WAITERS_PER_REQUEST_ID).then_some(("waiters_per_request_id", WAITERS_PER_REQUEST_ID as u64))
@@ -296,12 +296,12 @@ impl Table {
     // Release, extend and cancel
 
     #[inline(never)]
-    fn release(&mut self, link: u32, request_id: u64, token: u64, slot: u32, now: u64) {
-        let ticket = self.held(slot, token);
+    fn release(&mut self, link: u32, request_id: u64, token: u64, cell: u32, now: u64) {
+        let ticket = self.held(cell, token);
         if ticket == NONE {
             self.answer(link, wire::NOT_HELD, request_id, Op::Release, Answer::NotHeld);
         } else if self.is_outside(link, &self.tickets[ticket].keys) {
-            let key = self.keys.bytes(slot).to_vec();
+            let key = self.keys.bytes(cell).to_vec();
             self.forbid(link, Op::Release, request_id, [&key[..]]);
         } else {
             self.answer(link, wire::RELEASED, request_id, Op::Release, Answer::Released);
@@ -311,11 +311,11 @@ impl Table {
 
     fn release_keys(&mut self, link: u32, request_id: u64, token: u64, named: &Named, now: u64) {
         let op = named.op(Op::Release, Op::ReleaseSet);
-        let ticket = self.held(named.slots[0], token);
-        if ticket != NONE && self.tickets[ticket].keys.slots() == named.slots() {
+        let ticket = self.held(named.cells[0], token);
+        if ticket != NONE && self.tickets[ticket].keys.cells() == named.cells() {
             self.answer(link, wire::RELEASED, request_id, op, Answer::Released);
             self.end_by(link, ticket, now, Vec::new());
-        } else if named.slots().iter().any(|&slot| self.held(slot, token) != NONE) {
+        } else if named.cells().iter().any(|&cell| self.held(cell, token) != NONE) {
             self.answer(link, wire::OTHER_KEYS, request_id, op, Answer::Error);
         } else {
             self.answer(link, wire::NOT_HELD, request_id, op, Answer::NotHeld);
@@ -350,10 +350,10 @@ impl Table {
     }
 
     fn cancel(&mut self, link: u32, request_id: u64, acquire_id: u64, key: &[u8], now: u64) {
-        let (slot, client) = (self.keys.find(key), self.links[link].client);
-        let is_named = |&waiter: &u32| self.waiters[waiter].keys.slots().contains(&slot);
+        let (cell, client) = (self.keys.find(key), self.links[link].client);
+        let is_named = |&waiter: &u32| self.waiters[waiter].keys.cells().contains(&cell);
         let waiters: Vec<u32> = self.waiters_of(client, acquire_id).filter(is_named).collect();
-        let ticket = self.owned(slot, client, acquire_id);
+        let ticket = self.owned(cell, client, acquire_id);
         let held = self.tickets.get(ticket).map(|it| &it.keys);
         if waiters.iter().map(|&it| &self.waiters[it].keys).chain(held).any(|keys| self.is_outside(link, keys)) {
             return self.forbid(link, Op::Cancel, request_id, [key]);
@@ -363,7 +363,7 @@ impl Table {
         for waiter in waiters {
             let waiter = self.leave(waiter);
             self.counts.waits[2].add(now.saturating_sub(waiter.arrived_ns));
-            freed.extend_from_slice(waiter.keys.slots());
+            freed.extend_from_slice(waiter.keys.cells());
         }
         freed.sort_unstable();
         freed.dedup();
@@ -410,7 +410,7 @@ impl Table {
             self.tell("force_released", ticket, now);
             let ticket = self.end(ticket, End::Operator, now);
             self.drop_ticket(&ticket, DROP_OPERATOR);
-            self.hand_on(ticket.keys.slots(), now);
+            self.hand_on(ticket.keys.cells(), now);
         }
     }
 

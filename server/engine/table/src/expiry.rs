@@ -148,7 +148,7 @@ impl Table {
             Some((_, Due::Wait(waiter))) => self.wait_over(waiter, now),
             Some((_, Due::Grace(waiter))) => {
                 let waiter = self.leave(waiter);
-                self.settle(waiter.keys.slots());
+                self.settle(waiter.keys.cells());
             }
             Some((_, Due::RestartGrace)) => {
                 self.grace_until = None;
@@ -167,10 +167,10 @@ impl Table {
         let waiter = &self.waiters[number];
         if waiter.link == NONE {
             let waiter = self.leave(number);
-            self.settle(waiter.keys.slots());
+            self.settle(waiter.keys.cells());
         } else if self.is_held_back(waiter) {
             let waiter = self.leave(number);
-            self.hand_on(waiter.keys.slots(), now);
+            self.hand_on(waiter.keys.cells(), now);
         } else {
             self.time_out(number, now);
         }
@@ -251,9 +251,9 @@ impl Table {
     /// Return false if there was nothing to do.
     fn expire_for(&mut self, number: u32, now: u64) -> bool {
         let waiter = &self.waiters[number];
-        self.work += waiter.keys.slots().len();
+        self.work += waiter.keys.cells().len();
         let wait_end = waiter.wait_end_ns.unwrap_or(NEVER);
-        let mut holders = waiter.keys.slots().iter().map(|&slot| self.keys[slot].ticket);
+        let mut holders = waiter.keys.cells().iter().map(|&cell| self.keys[cell].ticket);
         match holders.find(|&ticket| ticket != NONE && self.lease_end(ticket) <= now.min(wait_end)) {
             Some(ticket) => self.lease_over(ticket, now),
             None if wait_end <= now => self.wait_over(number, now),
@@ -311,7 +311,7 @@ impl Table {
         } else {
             return false;
         };
-        self.hand_on(keys.slots(), now);
+        self.hand_on(keys.cells(), now);
         true
     }
 
@@ -330,14 +330,14 @@ impl Table {
             self.look_at_all();
             return;
         }
-        let mut slots = Vec::new();
+        let mut cells = Vec::new();
         while self.links[number].first_waiter != NONE {
             let waiter = self.links[number].first_waiter;
             let keys = if self.links[number].leaves { self.leave(waiter).keys } else { self.detach(waiter, now) };
-            slots.extend_from_slice(keys.slots());
+            cells.extend_from_slice(keys.cells());
         }
-        slots.sort_unstable();
-        slots.dedup();
-        self.hand_on(&slots, now);
+        cells.sort_unstable();
+        cells.dedup();
+        self.hand_on(&cells, now);
     }
 }

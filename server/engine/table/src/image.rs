@@ -34,15 +34,15 @@ fn put_text(image: &mut Vec<u8>, text: &[u8]) {
     image.extend_from_slice(text);
 }
 
-fn put_keys(image: &mut Vec<u8>, keys: &Keys, slots: &[u32]) {
-    image.push(slots.len() as u8);
-    for &slot in slots {
-        put_text(image, keys.bytes(slot));
+fn put_keys(image: &mut Vec<u8>, keys: &Keys, cells: &[u32]) {
+    image.push(cells.len() as u8);
+    for &cell in cells {
+        put_text(image, keys.bytes(cell));
     }
 }
 
 fn put_keys_and_limit(image: &mut Vec<u8>, table: &Table, names: &Names) {
-    put_keys(image, &table.keys, names.slots());
+    put_keys(image, &table.keys, names.cells());
     if table.version >= SHARING_VERSION {
         image.extend_from_slice(&names.limit().to_be_bytes());
     }
@@ -70,8 +70,8 @@ pub fn dump(table: &Table) -> Vec<u8> {
     }
     if table.version >= SHARING_VERSION {
         image.extend_from_slice(&(table.sharing.pending.len() as u32).to_be_bytes());
-        for &slot in table.sharing.pending.values() {
-            put_keys(&mut image, &table.keys, &[slot]);
+        for &cell in table.sharing.pending.values() {
+            put_keys(&mut image, &table.keys, &[cell]);
         }
     }
     image
@@ -225,8 +225,8 @@ impl Loader<'_> {
             Names::Shared { .. } => "its key has no room for it",
             Names::Several(_) => "one of its keys is already held",
         };
-        self.check(keys.slots().iter().all(|&slot| table.has_room(slot, keys.limit())), text)?;
-        self.check(table.owned(keys.slots()[0], owner, request_id) == NONE, "occurs twice")?;
+        self.check(keys.cells().iter().all(|&cell| table.has_room(cell, keys.limit())), text)?;
+        self.check(table.owned(keys.cells()[0], owner, request_id) == NONE, "occurs twice")?;
         table.add_ticket(Ticket { token, owner, request_id, client, deadline_ns, began_ns, keys });
         Ok(())
     }
@@ -240,11 +240,11 @@ impl Loader<'_> {
         self.check(table.next_join <= joined && joined < AFTER_ALL, "out of order")?;
         table.next_join = joined + 1;
         let keys = self.keys_and_limit(table)?;
-        if let [slot] = *keys.slots() {
-            self.check(table.shared_ticket_of(slot, client, request_id) == NONE, "already holds its key")?;
+        if let [cell] = *keys.cells() {
+            self.check(table.shared_ticket_of(cell, client, request_id) == NONE, "already holds its key")?;
         }
         let is_there =
-            table.waiters_of(client, request_id).any(|other| table.waiters[other].keys.slots() == keys.slots());
+            table.waiters_of(client, request_id).any(|other| table.waiters[other].keys.cells() == keys.cells());
         self.check(!is_there, "occurs twice")?;
         let mut waiter = Waiter::new(client, request_id, keys, joined);
         waiter.lease_ms = lease_ms;
@@ -291,19 +291,19 @@ impl Loader<'_> {
 
     fn pending(&mut self, table: &mut Table) -> Loaded<()> {
         for _ in 0..self.count()? {
-            let slots = self.keys(&mut table.keys)?;
-            let is_shared = table.holders_with(table.holder(slots[0])).is_some();
-            self.check(is_shared && slots.len() == 1, "a pending key isn't shared")?;
-            self.check(table.add_pending(slots[0]), "a key is pending twice")?;
+            let cells = self.keys(&mut table.keys)?;
+            let is_shared = table.holders_with(table.holder(cells[0])).is_some();
+            self.check(is_shared && cells.len() == 1, "a pending key isn't shared")?;
+            self.check(table.add_pending(cells[0]), "a key is pending twice")?;
         }
         Ok(())
     }
 
     fn keys_and_limit(&mut self, table: &mut Table) -> Loaded<Names> {
-        let slots = self.keys(&mut table.keys)?;
+        let cells = self.keys(&mut table.keys)?;
         let limit = if table.version >= SHARING_VERSION { wire::u16_at(self.take(2)?, 0) } else { 1 };
-        self.check(limit == 1 || (limit > 1 && slots.len() == 1), "wrong limit")?;
-        Ok(Names::new(&slots, limit))
+        self.check(limit == 1 || (limit > 1 && cells.len() == 1), "wrong limit")?;
+        Ok(Names::new(&cells, limit))
     }
 
     fn text(&mut self, length_max: usize, too_long: &str) -> Loaded<&[u8]> {
@@ -316,19 +316,19 @@ impl Loader<'_> {
         let rest = &self.image[self.at..];
         let count = rest.first().copied().unwrap_or(0);
         self.check(count >= 1 && usize::from(count) <= wire::SET_KEYS_MAX, "unknown number of keys")?;
-        let mut slots = Vec::with_capacity(count.into());
+        let mut cells = Vec::with_capacity(count.into());
         let mut at = 1;
         let mut last: &[u8] = b"";
         for _ in 0..count {
             let length = usize::from(rest.get(at).copied().unwrap_or(0));
             let key = rest.get(at + 1..at + 1 + length).unwrap_or_default();
             self.check(key.len() == length && length <= KEY_BYTES_MAX && key > last, "wrong keys")?;
-            slots.push(keys.find_or_add(key));
+            cells.push(keys.find_or_add(key));
             last = key;
             at += 1 + length;
         }
         self.at += at;
-        Ok(slots)
+        Ok(cells)
     }
 
     fn take(&mut self, length: usize) -> Loaded<&[u8]> {

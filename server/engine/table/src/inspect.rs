@@ -12,10 +12,10 @@ fn field(number: u64) -> [u8; 4] {
 }
 
 impl Table {
-    /// Return how many tickets hold the key in `slot`, which may be `NONE`, and those with a token
+    /// Return how many tickets hold the key in `cell`, which may be `NONE`, and those with a token
     /// above `after`, in order.
-    pub fn holders_of(&self, slot: u32, after: u64) -> (usize, impl Iterator<Item = u32> + '_) {
-        let oldest = self.holder(slot);
+    pub fn holders_of(&self, cell: u32, after: u64) -> (usize, impl Iterator<Item = u32> + '_) {
+        let oldest = self.holder(cell);
         let shared = self.holders_with(oldest).map(|holders| &holders.tickets);
         let count = shared.map_or(usize::from(oldest != NONE), |tickets| tickets.len());
         let alone = (shared.is_none() && oldest != NONE && self.tickets[oldest].token > after).then_some(oldest);
@@ -29,9 +29,9 @@ impl Table {
 
     pub(crate) fn inspect(&mut self, link: u32, request_id: u64, key: &[u8], now: u64) {
         let mut out = std::mem::take(&mut self.links[link].out);
-        let (begin, slot) = (out.len(), self.keys.find(key));
-        let (count, tickets) = self.holders_of(slot, 0);
-        let waiters = self.keys.get(slot).and_then(|it| self.queues.get(it.queue)).map_or(0, |it| it.attached());
+        let (begin, cell) = (out.len(), self.keys.find(key));
+        let (count, tickets) = self.holders_of(cell, 0);
+        let waiters = self.keys.get(cell).and_then(|it| self.queues.get(it.queue)).map_or(0, |it| it.attached());
         let paused_ms = self.grace_until.map_or(0, |until| until.saturating_sub(now).div_ceil(MS).max(1));
         out.extend([REPLY_HOLDERS, 0, 0]);
         out.extend(request_id.to_be_bytes());

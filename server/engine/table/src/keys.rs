@@ -1,4 +1,4 @@
-//! The keys that are held or have waiters. Each key has a slot, which tickets and waiters refer to
+//! The keys that are held or have waiters. Each key has a cell, which tickets and waiters refer to
 //! by number.
 
 use std::hash::{BuildHasher, Hasher};
@@ -45,7 +45,7 @@ impl Key {
     }
 }
 
-pub struct Slot {
+pub struct KeyCell {
     key: Key,
     /// The key's oldest ticket, or `NONE`.
     pub ticket: u32,
@@ -53,14 +53,14 @@ pub struct Slot {
     pub queue: u32,
 }
 
-/// The keys of a ticket or waiter, stored as slot numbers and sorted by key.
+/// The keys of a ticket or waiter, stored as cell numbers and sorted by key.
 #[derive(Clone)]
 pub enum Names {
     One(u32),
     /// One key with a limit above 1. In a ticket, `holders` is the key's entry in `Sharing::holders`.
     /// These fields fit in the space that `Several` needs, so exclusive locks don't pay for them.
     Shared {
-        slot: u32,
+        cell: u32,
         limit: u16,
         holders: u32,
     },
@@ -71,18 +71,18 @@ pub enum Names {
 }
 
 impl Names {
-    pub fn new(slots: &[u32], limit: u16) -> Self {
-        match *slots {
-            [slot] if limit == 1 => Names::One(slot),
-            [slot] => Names::Shared { slot, limit, holders: NONE },
-            _ => Names::Several(Box::new(slots.into())),
+    pub fn new(cells: &[u32], limit: u16) -> Self {
+        match *cells {
+            [cell] if limit == 1 => Names::One(cell),
+            [cell] => Names::Shared { cell, limit, holders: NONE },
+            _ => Names::Several(Box::new(cells.into())),
         }
     }
 
-    pub fn slots(&self) -> &[u32] {
+    pub fn cells(&self) -> &[u32] {
         match self {
-            Names::One(slot) | Names::Shared { slot, .. } => std::slice::from_ref(slot),
-            Names::Several(slots) => slots,
+            Names::One(cell) | Names::Shared { cell, .. } => std::slice::from_ref(cell),
+            Names::Several(cells) => cells,
         }
     }
 
@@ -98,9 +98,9 @@ impl Names {
 const _: () = assert!(size_of::<Names>() <= 16);
 
 pub struct Keys {
-    slots: Slab<Slot>,
+    cells: Slab<KeyCell>,
     index: Index<u32>,
-    /// The slots and index buckets of the keys that were added last, by token. Most tickets are soon
+    /// The cells and index buckets of the keys that were added last, by token. Most tickets are soon
     /// released, and this saves their lookup. An entry is only a hint, and may be stale.
     recent: Box<[(u32, u32); RECENT]>,
     /// The hasher is randomly seeded to prevent hash-flooding attacks. The lock table is still
@@ -119,109 +119,109 @@ fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
 impl Keys {
     pub fn new() -> Self {
         let recent = Box::new([(NONE, 0); RECENT]);
-        Keys { slots: Slab::new(), index: Index::new(INDEX_ROOM), recent, hasher: RandomState::new() }
+        Keys { cells: Slab::new(), index: Index::new(INDEX_ROOM), recent, hasher: RandomState::new() }
     }
 
     /// The number of keys.
     pub fn len(&self) -> usize {
-        self.slots.len()
+        self.cells.len()
     }
 
-    pub(crate) fn slot_bytes(&self) -> usize {
-        self.slots.bytes()
+    pub(crate) fn cell_bytes(&self) -> usize {
+        self.cells.bytes()
     }
 
-    /// Return a key's slot number, or `NONE`.
+    /// Return a key's cell number, or `NONE`.
     pub fn find(&self, key: &[u8]) -> u32 {
-        let found = self.index.find(hash(&self.hasher, key), |&slot| self.slots[slot].key.bytes() == key);
+        let found = self.index.find(hash(&self.hasher, key), |&cell| self.cells[cell].key.bytes() == key);
         found.copied().unwrap_or(NONE)
     }
 
     pub fn find_or_add(&mut self, key: &[u8]) -> u32 {
-        self.add(key, 0, |_| NONE).unwrap_or_else(|slot| slot)
+        self.add(key, 0, |_| NONE).unwrap_or_else(|cell| cell)
     }
 
-    /// Add a key, and return its new slot. `hold` gets the slot's number, and returns its ticket,
-    /// which has this token. If the key has a slot already, return that as the error.
+    /// Add a key, and return its new cell. `hold` gets the cell's number, and returns its ticket,
+    /// which has this token. If the key has a cell already, return that as the error.
     #[inline(always)]
     pub fn add(&mut self, key: &[u8], token: u64, hold: impl FnOnce(u32) -> u32) -> Result<u32, u32> {
-        let Keys { slots, index, recent, hasher } = self;
-        let hash_of = |&slot: &u32| hash(hasher, slots[slot].key.bytes());
-        match index.entry(hash(hasher, key), |&slot| slots[slot].key.bytes() == key, hash_of) {
+        let Keys { cells, index, recent, hasher } = self;
+        let hash_of = |&cell: &u32| hash(hasher, cells[cell].key.bytes());
+        match index.entry(hash(hasher, key), |&cell| cells[cell].key.bytes() == key, hash_of) {
             Entry::Occupied(entry) => Err(*entry.get()),
             Entry::Vacant(entry) => {
-                let number = slots.add(Slot { key: Key::EMPTY, ticket: NONE, queue: NONE });
+                let number = cells.add(KeyCell { key: Key::EMPTY, ticket: NONE, queue: NONE });
                 recent[token as usize % RECENT] = (number, entry.insert(number).bucket_index() as u32);
-                let slot = &mut slots[number];
-                slot.key.set(key);
-                slot.ticket = hold(number);
+                let cell = &mut cells[number];
+                cell.key.set(key);
+                cell.ticket = hold(number);
                 Ok(number)
             }
         }
     }
 
-    /// Remove a key if `decide` returns true for its slot. Otherwise, return the key's slot number
+    /// Remove a key if `decide` returns true for its cell. Otherwise, return the key's cell number
     /// or `NONE` as the error. It is fastest if `token` is the one that was passed to `add`.
     #[inline(always)]
-    pub fn remove_if(&mut self, key: &[u8], token: u64, decide: impl Fn(&Slot) -> bool) -> Result<Slot, u32> {
+    pub fn remove_if(&mut self, key: &[u8], token: u64, decide: impl Fn(&KeyCell) -> bool) -> Result<KeyCell, u32> {
         let (number, bucket) = self.recent[token as usize % RECENT];
-        if self.slots.get(number).is_some_and(|slot| slot.key.bytes() == key && decide(slot))
-            && self.index.remove_at(bucket as usize, |&slot| slot == number)
+        if self.cells.get(number).is_some_and(|cell| cell.key.bytes() == key && decide(cell))
+            && self.index.remove_at(bucket as usize, |&cell| cell == number)
         {
-            return Ok(self.slots.remove(number));
+            return Ok(self.cells.remove(number));
         }
-        let (Keys { slots, index, hasher, .. }, mut number) = (self, NONE);
+        let (Keys { cells, index, hasher, .. }, mut number) = (self, NONE);
         let is_removed = index.remove_if(
             hash(hasher, key),
-            |&slot| slots[slot].key.bytes() == key,
-            |&slot| {
-                number = slot;
-                decide(&slots[slot])
+            |&cell| cells[cell].key.bytes() == key,
+            |&cell| {
+                number = cell;
+                decide(&cells[cell])
             },
-            |&slot| hash(hasher, slots[slot].key.bytes()),
+            |&cell| hash(hasher, cells[cell].key.bytes()),
         );
         if is_removed {
-            Ok(slots.remove(number))
+            Ok(cells.remove(number))
         } else {
             Err(number)
         }
     }
 
-    /// Remove a slot if its key has no holder and no waiters.
+    /// Remove a cell if its key has no holder and no waiters.
     pub fn settle(&mut self, number: u32) {
-        let Keys { slots, index, hasher, .. } = self;
-        if slots.get(number).is_some_and(|slot| slot.ticket == NONE && slot.queue == NONE) {
-            let hash_of = |&slot: &u32| hash(hasher, slots[slot].key.bytes());
+        let Keys { cells, index, hasher, .. } = self;
+        if cells.get(number).is_some_and(|cell| cell.ticket == NONE && cell.queue == NONE) {
+            let hash_of = |&cell: &u32| hash(hasher, cells[cell].key.bytes());
             index.remove(hash_of(&number), |&other| other == number, hash_of);
-            slots.remove(number);
+            cells.remove(number);
         }
     }
 
-    pub fn get(&self, number: u32) -> Option<&Slot> {
-        self.slots.get(number)
+    pub fn get(&self, number: u32) -> Option<&KeyCell> {
+        self.cells.get(number)
     }
 
     pub fn bytes(&self, number: u32) -> &[u8] {
-        self.slots[number].key.bytes()
+        self.cells[number].key.bytes()
     }
 
-    /// Iterate over the slots and their numbers, starting at `begin`.
+    /// Iterate over the cells and their numbers, starting at `begin`.
     pub fn iter_from(&self, begin: u32) -> impl Iterator<Item = (u32, &[u8])> {
-        self.slots.iter_from(begin).map(|(number, slot)| (number, slot.key.bytes()))
+        self.cells.iter_from(begin).map(|(number, cell)| (number, cell.key.bytes()))
     }
 }
 
 impl std::ops::Index<u32> for Keys {
-    type Output = Slot;
+    type Output = KeyCell;
 
-    fn index(&self, number: u32) -> &Slot {
-        &self.slots[number]
+    fn index(&self, number: u32) -> &KeyCell {
+        &self.cells[number]
     }
 }
 
 impl std::ops::IndexMut<u32> for Keys {
-    fn index_mut(&mut self, number: u32) -> &mut Slot {
-        &mut self.slots[number]
+    fn index_mut(&mut self, number: u32) -> &mut KeyCell {
+        &mut self.cells[number]
     }
 }
 

@@ -35,8 +35,8 @@ mod tests {
 
     /// Grant a key at a time that equals the token.
     fn hold(table: &mut Table, key: u64) {
-        let slot = table.keys.find_or_add(&key.to_be_bytes());
-        table.hold(Names::One(slot), 1, key, 1000, table.last_token + 1);
+        let cell = table.keys.find_or_add(&key.to_be_bytes());
+        table.hold(Names::One(cell), 1, key, 1000, table.last_token + 1);
     }
 
     fn release(table: &mut Table, key: u64) {

@@ -5,14 +5,14 @@ use std::mem::take;
 
 use crate::constants_gen::LEASE_MS_MAX;
 use crate::counts::{Answer, End, Op};
-use crate::keys::{Names, Slot};
+use crate::keys::{KeyCell, Names};
 use crate::slab::NONE;
 use crate::table::{Table, Ticket, MS};
 use crate::wire::{self, Command};
 
 impl Table {
     /// Execute commands until one needs more than the fast path, and return how many were executed.
-    /// If the next command's key was looked up, also return its slot or `NONE`.
+    /// If the next command's key was looked up, also return its cell or `NONE`.
     ///
     /// As in the Python table, these commands don't count towards the work budget.
     #[inline(always)]
@@ -32,8 +32,8 @@ impl Table {
                 _ if !prefix.is_empty() && !key.starts_with(prefix) => return Err(None),
                 wire::ACQUIRE if leases_ms.contains(&lease_ms) && granted < room => {
                     let (token, deadline_ns) = (self.last_token + granted + 1, now + lease_ms * MS);
-                    keys.add(key, token, |slot| {
-                        let (owner, keys) = (client, Names::One(slot));
+                    keys.add(key, token, |cell| {
+                        let (owner, keys) = (client, Names::One(cell));
                         let ticket = Ticket { token, owner, request_id, client, deadline_ns, began_ns: now, keys };
                         let number = tickets.add(ticket);
                         leases.add(deadline_ns, token, number);
@@ -43,14 +43,14 @@ impl Table {
                     granted += 1;
                 }
                 wire::RELEASE => {
-                    let is_plain = |slot: &Slot| {
-                        slot.queue == NONE && {
-                            let it = &tickets[slot.ticket];
+                    let is_plain = |cell: &KeyCell| {
+                        cell.queue == NONE && {
+                            let it = &tickets[cell.ticket];
                             it.token == command.operand && it.client == client && matches!(it.keys, Names::One(_))
                         }
                     };
-                    let slot = keys.remove_if(key, command.operand, is_plain)?;
-                    counts.hold.add(now.saturating_sub(tickets.remove(slot.ticket).began_ns));
+                    let cell = keys.remove_if(key, command.operand, is_plain)?;
+                    counts.hold.add(now.saturating_sub(tickets.remove(cell.ticket).began_ns));
                     wire::reply(&mut out, wire::RELEASED, request_id, &[]);
                     released += 1;
                 }

@@ -122,7 +122,7 @@ impl Waiter {
     }
 
     pub fn is_of_set(&self) -> bool {
-        self.keys.slots().len() > 1
+        self.keys.cells().len() > 1
     }
 
     /// The type of request that created this waiter.

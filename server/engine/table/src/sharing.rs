@@ -1,6 +1,6 @@
 //! Keys with several holders. See `ticketing_server/table/python/sharing.py` and `grants.py`.
 //!
-//! A key's slot refers to its oldest ticket, so exclusive requests see a shared key as held. Each
+//! A key's cell refers to its oldest ticket, so exclusive requests see a shared key as held. Each
 //! shared ticket refers to the `Holders` of its key.
 
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub struct Sharing {
     /// Finds shared tickets by their key, client id and request id.
     owners: Index<u32>,
     hasher: RandomState,
-    /// The slots of the keys whose eligible waiters have to wait for a later turn.
+    /// The cells of the keys whose eligible waiters have to wait for a later turn.
     pub(crate) pending: BTreeMap<u64, u32>,
     last_pending: u64,
     /// The grants in this turn that followed another grant of their key.
@@ -72,7 +72,7 @@ impl Sharing {
 }
 
 fn owner_of(ticket: &Ticket) -> (u32, u64, u64) {
-    (ticket.keys.slots()[0], ticket.owner, ticket.request_id)
+    (ticket.keys.cells()[0], ticket.owner, ticket.request_id)
 }
 
 impl Table {
@@ -94,8 +94,8 @@ impl Table {
 
     /// Whether a key's holders and a request with this limit tolerate each other.
     #[inline(always)]
-    pub(crate) fn has_room(&self, slot: u32, limit: u16) -> bool {
-        let oldest = self.keys[slot].ticket;
+    pub(crate) fn has_room(&self, cell: u32, limit: u16) -> bool {
+        let oldest = self.keys[cell].ticket;
         oldest == NONE || (limit > 1 && self.admits(oldest, limit))
     }
 
@@ -107,21 +107,21 @@ impl Table {
     }
 
     /// Return an owner's shared ticket for a key, or `NONE`.
-    pub(crate) fn shared_ticket_of(&self, slot: u32, client: u64, request_id: u64) -> u32 {
-        let (owner, Sharing { owners, hasher, .. }) = ((slot, client, request_id), &self.sharing);
+    pub(crate) fn shared_ticket_of(&self, cell: u32, client: u64, request_id: u64) -> u32 {
+        let (owner, Sharing { owners, hasher, .. }) = ((cell, client, request_id), &self.sharing);
         owners.find(hasher.hash_one(owner), |&it| owner_of(&self.tickets[it]) == owner).copied().unwrap_or(NONE)
     }
 
     /// Make a new shared ticket a holder of its key. Its token must be the key's highest.
-    pub(crate) fn add_holder(&mut self, number: u32, slot: u32, limit: u16) {
-        let mut group = self.group_of(self.keys[slot].ticket);
+    pub(crate) fn add_holder(&mut self, number: u32, cell: u32, limit: u16) {
+        let mut group = self.group_of(self.keys[cell].ticket);
         let Sharing { holders, tickets, owners, hasher, .. } = &mut self.sharing;
         if group == NONE {
             group = holders.add(self.spare.take_holders());
-            self.keys[slot].ticket = number;
+            self.keys[cell].ticket = number;
         }
         let (ticket, holders) = (&mut self.tickets[number], &mut holders[group]);
-        ticket.keys = Names::Shared { slot, limit, holders: group };
+        ticket.keys = Names::Shared { cell, limit, holders: group };
         holders.tickets.insert(ticket.token, number);
         match holders.place_of(limit) {
             Ok(place) => holders.limits[place].1 += 1,
@@ -134,7 +134,7 @@ impl Table {
 
     /// Take a shared ticket, which had this number in `Table::tickets`, from its key's holders.
     pub(crate) fn remove_holder(&mut self, number: u32, ticket: &Ticket) {
-        let Names::Shared { slot, limit, holders: group } = ticket.keys else { unreachable!("an exclusive ticket") };
+        let Names::Shared { cell, limit, holders: group } = ticket.keys else { unreachable!("an exclusive ticket") };
         let Sharing { holders: all, tickets, owners, hasher, pending, .. } = &mut self.sharing;
         let hash_of = |&it: &u32| hasher.hash_one(owner_of(&self.tickets[it]));
         owners.remove(hasher.hash_one(owner_of(ticket)), |&it| it == number, hash_of);
@@ -152,7 +152,7 @@ impl Table {
                 holders.limits = holders.limits.clone();
             }
         }
-        self.keys[slot].ticket = holders.tickets.first();
+        self.keys[cell].ticket = holders.tickets.first();
         if holders.tickets.len() == 0 {
             pending.remove(&std::mem::take(&mut holders.pending_as));
             self.spare.keep_holders(all.remove(group));
@@ -162,14 +162,14 @@ impl Table {
     // Further grants
 
     /// Grant a shared key to up to `count` waiters, and leave the rest for a later turn.
-    pub(crate) fn grant_further(&mut self, slot: u32, mut count: usize, now: u64) {
+    pub(crate) fn grant_further(&mut self, cell: u32, mut count: usize, now: u64) {
         loop {
-            let first = self.first_waiter(slot);
+            let first = self.first_waiter(cell);
             if first == NONE || !self.can_be_granted(first) {
                 return;
             }
             if count == 0 || self.sharing.further >= FURTHER_GRANTS_PER_TURN {
-                self.add_pending(slot);
+                self.add_pending(cell);
                 return;
             }
             count -= 1;
@@ -179,14 +179,14 @@ impl Table {
     }
 
     /// Add a shared key to the pending keys. Return false if it is pending already.
-    pub(crate) fn add_pending(&mut self, slot: u32) -> bool {
-        let group = self.group_of(self.keys[slot].ticket);
+    pub(crate) fn add_pending(&mut self, cell: u32) -> bool {
+        let group = self.group_of(self.keys[cell].ticket);
         let Sharing { holders, pending, last_pending, .. } = &mut self.sharing;
         let is_new = holders[group].pending_as == 0;
         if is_new {
             *last_pending += 1;
             holders[group].pending_as = *last_pending;
-            pending.insert(*last_pending, slot);
+            pending.insert(*last_pending, cell);
         }
         is_new
     }
@@ -194,10 +194,10 @@ impl Table {
     /// Give the pending keys one step each in rotation, until this turn's grants are used up.
     pub(crate) fn serve_pending(&mut self, now: u64) {
         while self.sharing.further < FURTHER_GRANTS_PER_TURN {
-            let Some((_, slot)) = self.sharing.pending.pop_first() else { return };
-            let (group, before) = (self.group_of(self.keys[slot].ticket), self.sharing.further);
+            let Some((_, cell)) = self.sharing.pending.pop_first() else { return };
+            let (group, before) = (self.group_of(self.keys[cell].ticket), self.sharing.further);
             self.sharing.holders[group].pending_as = 0;
-            self.grant_further(slot, GRANTS_PER_STEP, now);
+            self.grant_further(cell, GRANTS_PER_STEP, now);
             self.sharing.further = self.sharing.further.max(before + 1);
         }
     }

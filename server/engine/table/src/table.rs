@@ -248,10 +248,10 @@ impl Table {
 
     // Tickets
 
-    /// Return the oldest ticket of the key in `slot`, or `NONE`. The slot may be `NONE` too.
+    /// Return the oldest ticket of the key in `cell`, or `NONE`. The cell may be `NONE` too.
     #[inline(always)]
-    pub fn holder(&self, slot: u32) -> u32 {
-        self.keys.get(slot).map_or(NONE, |slot| slot.ticket)
+    pub fn holder(&self, cell: u32) -> u32 {
+        self.keys.get(cell).map_or(NONE, |cell| cell.ticket)
     }
 
     /// Return a key's oldest ticket, or `NONE`.
@@ -259,23 +259,23 @@ impl Table {
         self.holder(self.keys.find(key))
     }
 
-    /// Return the ticket with this token if it holds the key in `slot`, otherwise `NONE`.
+    /// Return the ticket with this token if it holds the key in `cell`, otherwise `NONE`.
     #[inline(always)]
-    pub(crate) fn held(&self, slot: u32, token: u64) -> u32 {
-        let oldest = self.holder(slot);
+    pub(crate) fn held(&self, cell: u32, token: u64) -> u32 {
+        let oldest = self.holder(cell);
         if oldest == NONE || self.tickets[oldest].token == token {
             return oldest;
         }
         self.holders_with(oldest).map_or(NONE, |holders| holders.tickets.get(token))
     }
 
-    /// Return the ticket that this request got for the key in `slot`, or `NONE`.
+    /// Return the ticket that this request got for the key in `cell`, or `NONE`.
     #[inline(always)]
-    pub(crate) fn owned(&self, slot: u32, client: u64, request_id: u64) -> u32 {
-        let oldest = self.holder(slot);
+    pub(crate) fn owned(&self, cell: u32, client: u64, request_id: u64) -> u32 {
+        let oldest = self.holder(cell);
         match self.tickets.get(oldest) {
             Some(ticket) if ticket.owner == client && ticket.request_id == request_id => oldest,
-            Some(Ticket { keys: Names::Shared { .. }, .. }) => self.shared_ticket_of(slot, client, request_id),
+            Some(Ticket { keys: Names::Shared { .. }, .. }) => self.shared_ticket_of(cell, client, request_id),
             _ => NONE,
         }
     }
@@ -297,12 +297,12 @@ impl Table {
     #[inline(always)]
     pub(crate) fn add_ticket(&mut self, ticket: Ticket) {
         let (token, deadline_ns, keys) = (ticket.token, ticket.deadline_ns, ticket.keys.clone());
-        self.held_keys += keys.slots().len();
+        self.held_keys += keys.cells().len();
         let number = self.tickets.add(ticket);
         match keys {
-            Names::One(slot) => self.keys[slot].ticket = number,
-            Names::Shared { slot, limit, .. } => self.add_holder(number, slot, limit),
-            Names::Several(slots) => slots.iter().for_each(|&slot| self.keys[slot].ticket = number),
+            Names::One(cell) => self.keys[cell].ticket = number,
+            Names::Shared { cell, limit, .. } => self.add_holder(number, cell, limit),
+            Names::Several(cells) => cells.iter().for_each(|&cell| self.keys[cell].ticket = number),
         }
         self.leases.add(deadline_ns, token, number);
     }
@@ -319,12 +319,12 @@ impl Table {
     #[inline(always)]
     pub fn end(&mut self, number: u32, reason: End, now: u64) -> Ticket {
         let ticket = self.tickets.remove(number);
-        let slots = ticket.keys.slots();
-        self.work += slots.len();
-        self.held_keys -= slots.len();
+        let cells = ticket.keys.cells();
+        self.work += cells.len();
+        self.held_keys -= cells.len();
         match ticket.keys {
             Names::Shared { .. } => self.remove_holder(number, &ticket),
-            _ => slots.iter().for_each(|&slot| self.keys[slot].ticket = NONE),
+            _ => cells.iter().for_each(|&cell| self.keys[cell].ticket = NONE),
         }
         self.counts.ended[reason as usize] += 1;
         self.counts.hold.add(now.saturating_sub(ticket.began_ns));
@@ -340,9 +340,9 @@ impl Table {
             self.drop_ticket(&ticket, DROP_OTHER_CLIENT);
         }
         if freed.is_empty() {
-            self.hand_on(ticket.keys.slots(), now);
+            self.hand_on(ticket.keys.cells(), now);
         } else {
-            self.hand_on(&[ticket.keys.slots(), &freed].concat(), now);
+            self.hand_on(&[ticket.keys.cells(), &freed].concat(), now);
         }
     }
 
@@ -350,7 +350,7 @@ impl Table {
         self.tell("lease_over", number, now);
         let ticket = self.end(number, End::LeaseOver, now);
         self.drop_ticket(&ticket, DROP_LEASE_OVER);
-        self.hand_on(ticket.keys.slots(), now);
+        self.hand_on(ticket.keys.cells(), now);
     }
 
     /// Notify a client that it has lost a ticket.
@@ -364,7 +364,7 @@ impl Table {
     pub fn tell(&mut self, name: &'static str, number: u32, now: u64) {
         let (ticket, keys) = (&self.tickets[number], &self.keys);
         self.counts.tell(|| {
-            let names = ticket.keys.slots().iter().map(|&slot| keys.bytes(slot).to_vec()).collect();
+            let names = ticket.keys.cells().iter().map(|&cell| keys.bytes(cell).to_vec()).collect();
             let held_ns = now.saturating_sub(ticket.began_ns);
             Event::Ended(name, names, ticket.token, ticket.client, held_ns)
         });

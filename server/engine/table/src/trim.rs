@@ -37,7 +37,7 @@ impl Table {
     #[inline]
     pub fn footprint_bytes(&self) -> usize {
         let slabs = self.tickets.bytes() + self.waiters.bytes() + self.queues.bytes() + self.sharing.holders.bytes();
-        slabs + self.keys.slot_bytes() + self.leases.bytes() + self.waits.bytes() + self.graces.bytes()
+        slabs + self.keys.cell_bytes() + self.leases.bytes() + self.waits.bytes() + self.graces.bytes()
     }
 }
 

@@ -15,14 +15,14 @@ impl Table {
     /// to a connection.
     #[inline(always)]
     pub fn take_place(&mut self, waiter: Waiter) -> u32 {
-        self.work += waiter.keys.slots().len();
+        self.work += waiter.keys.cells().len();
         self.waiting_sets += usize::from(waiter.is_of_set());
         self.detached += 1;
-        for &slot in waiter.keys.slots() {
-            if self.keys[slot].queue == NONE {
-                self.keys[slot].queue = self.queues.add(self.spare.take_queue());
+        for &cell in waiter.keys.cells() {
+            if self.keys[cell].queue == NONE {
+                self.keys[cell].queue = self.queues.add(self.spare.take_queue());
             }
-            self.queues[self.keys[slot].queue].detached += 1;
+            self.queues[self.keys[cell].queue].detached += 1;
         }
         let number = self.waiters.add(waiter);
         self.waiting.add(&mut self.waiters, number);
@@ -41,8 +41,8 @@ impl Table {
     /// Attach a detached waiter to a connection.
     pub fn take_part(&mut self, number: u32, link: u32) {
         let waiter = &self.waiters[number];
-        for &slot in waiter.keys.slots() {
-            self.queues[self.keys[slot].queue].attach(waiter.joined, number);
+        for &cell in waiter.keys.cells() {
+            self.queues[self.keys[cell].queue].attach(waiter.joined, number);
         }
         self.detached -= 1;
         self.add_to_link(number, link);
@@ -83,10 +83,10 @@ impl Table {
 
     fn pass_over(&mut self, number: u32) {
         let waiter = &self.waiters[number];
-        for &slot in waiter.keys.slots() {
-            self.queues[self.keys[slot].queue].detach(waiter.joined);
+        for &cell in waiter.keys.cells() {
+            self.queues[self.keys[cell].queue].detach(waiter.joined);
             if self.queues.len() > UNSHRUNK_MAX {
-                self.queues[self.keys[slot].queue].shrink();
+                self.queues[self.keys[cell].queue].shrink();
             }
         }
         self.detached += 1;
@@ -96,7 +96,7 @@ impl Table {
     /// Detach a waiter, and return its keys.
     pub fn detach(&mut self, number: u32, now: u64) -> Names {
         let keys = self.waiters[number].keys.clone();
-        self.work += keys.slots().len();
+        self.work += keys.cells().len();
         self.pass_over(number);
         let grace_ns = self.limits.reattach_grace_ms().saturating_mul(MS);
         self.set_grace(number, now.saturating_add(grace_ns));
@@ -112,28 +112,28 @@ impl Table {
         self.line.remove(&mut self.waiters, number);
         self.waiting.remove(&mut self.waiters, number);
         let waiter = self.waiters.remove(number);
-        self.work += waiter.keys.slots().len();
+        self.work += waiter.keys.cells().len();
         self.detached -= 1;
         self.waiting_sets -= usize::from(waiter.is_of_set());
         self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
         if self.next_look == number {
             self.next_look = waiter.after;
         }
-        for &slot in waiter.keys.slots() {
-            let queue = self.keys[slot].queue;
+        for &cell in waiter.keys.cells() {
+            let queue = self.keys[cell].queue;
             self.queues[queue].detached -= 1;
             if self.queues[queue].len() == 0 {
                 self.spare.keep_queue(self.queues.remove(queue));
-                self.keys[slot].queue = NONE;
+                self.keys[cell].queue = NONE;
             }
         }
         waiter
     }
 
     /// Remove the table entries for keys that are free and have no waiters.
-    pub fn settle(&mut self, slots: &[u32]) {
-        for &slot in slots {
-            self.keys.settle(slot);
+    pub fn settle(&mut self, cells: &[u32]) {
+        for &cell in cells {
+            self.keys.settle(cell);
         }
     }
 
@@ -144,7 +144,7 @@ impl Table {
         wire::reply(&mut self.links[link].out, wire::TIMED_OUT, waiter.request_id, &[]);
         self.counts.count(waiter.op(), Answer::TimedOut);
         self.counts.waits[1].add(now.saturating_sub(waiter.arrived_ns));
-        self.hand_on(waiter.keys.slots(), now);
+        self.hand_on(waiter.keys.cells(), now);
     }
 
     pub fn is_held_back(&self, waiter: &Waiter) -> bool {
@@ -156,27 +156,27 @@ impl Table {
         self.grace_until.is_none()
             && waiter.link != NONE
             && !self.is_held_back(waiter)
-            && waiter.keys.slots().iter().all(|&slot| {
-                self.has_room(slot, waiter.keys.limit()) && self.queues[self.keys[slot].queue].first() == number
+            && waiter.keys.cells().iter().all(|&cell| {
+                self.has_room(cell, waiter.keys.limit()) && self.queues[self.keys[cell].queue].first() == number
             })
     }
 
-    /// Return the first attached waiter of the key in `slot`, or `NONE`. The slot may be gone.
+    /// Return the first attached waiter of the key in `cell`, or `NONE`. The cell may be gone.
     #[inline(always)]
-    pub(crate) fn first_waiter(&self, slot: u32) -> u32 {
-        self.keys.get(slot).and_then(|slot| self.queues.get(slot.queue)).map_or(NONE, |queue| queue.first())
+    pub(crate) fn first_waiter(&self, cell: u32) -> u32 {
+        self.keys.get(cell).and_then(|cell| self.queues.get(cell.queue)).map_or(NONE, |queue| queue.first())
     }
 
     /// Grant keys to eligible waiters in arrival order. Then remove the table entries for keys that
     /// are no longer in use.
-    pub fn hand_on(&mut self, slots: &[u32], now: u64) {
-        if let [slot] = *slots {
-            let first = self.first_waiter(slot);
+    pub fn hand_on(&mut self, cells: &[u32], now: u64) {
+        if let [cell] = *cells {
+            let first = self.first_waiter(cell);
             if first != NONE && self.can_be_granted(first) {
                 self.grant(first, now);
             }
         } else {
-            let firsts = slots.iter().map(|&slot| self.first_waiter(slot)).filter(|&first| first != NONE);
+            let firsts = cells.iter().map(|&cell| self.first_waiter(cell)).filter(|&first| first != NONE);
             let mut firsts: Vec<_> = firsts.map(|first| (self.waiters[first].joined, first)).collect();
             firsts.sort_unstable();
             firsts.dedup();
@@ -186,24 +186,24 @@ impl Table {
                 }
             }
         }
-        self.settle(slots);
+        self.settle(cells);
     }
 
     /// Grant a waiter its keys, and go on with the waiters that may share them.
     pub fn grant(&mut self, number: u32, now: u64) {
-        let slot = self.grant_alone(number, now);
-        if slot != NONE {
-            self.grant_further(slot, GRANTS_PER_STEP - 1, now);
+        let cell = self.grant_alone(number, now);
+        if cell != NONE {
+            self.grant_further(cell, GRANTS_PER_STEP - 1, now);
         }
     }
 
-    /// Grant a waiter its keys. Return the key's slot if the ticket is shared, otherwise `NONE`.
+    /// Grant a waiter its keys. Return the key's cell if the ticket is shared, otherwise `NONE`.
     pub(crate) fn grant_alone(&mut self, number: u32, now: u64) -> u32 {
         let link = self.waiters[number].link;
         self.touch(link);
         let waiter = self.leave(number);
         let (op, waited_ns) = (waiter.op(), now.saturating_sub(waiter.arrived_ns));
-        let shared = if let Names::Shared { slot, .. } = waiter.keys { slot } else { NONE };
+        let shared = if let Names::Shared { cell, .. } = waiter.keys { cell } else { NONE };
         let token = self.hold(waiter.keys, waiter.client, waiter.request_id, waiter.lease_ms, now);
         let waited_ms = u32::try_from(waited_ns / MS).unwrap_or(u32::MAX);
         wire::granted(&mut self.links[link].out, waiter.request_id, token, waited_ms);

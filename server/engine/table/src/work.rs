@@ -33,8 +33,8 @@ impl Table {
             wire::RELEASE => 1 + self.cost_of_release(tail),
             wire::RELEASE_KEYS => 1 + wire::keys(tail).next().map_or(0, |key| self.cost_of_release(key)),
             wire::CANCEL => {
-                let slots = self.waiters_of(client, command.operand).flat_map(|it| self.waiters[it].keys.slots());
-                1 + slots.map(|&slot| 1 + self.cost_behind(slot)).sum::<usize>()
+                let cells = self.waiters_of(client, command.operand).flat_map(|it| self.waiters[it].keys.cells());
+                1 + cells.map(|&cell| 1 + self.cost_behind(cell)).sum::<usize>()
             }
             _ => 1,
         }
@@ -43,23 +43,23 @@ impl Table {
     fn cost_of_release(&self, key: &[u8]) -> usize {
         let Some(ticket) = self.tickets.get(self.ticket_of(key)) else { return 0 };
         match &ticket.keys {
-            &Names::One(slot) if self.keys[slot].queue == NONE => 0,
-            keys => keys.slots().iter().map(|&slot| self.cost_of_next(slot)).sum(),
+            &Names::One(cell) if self.keys[cell].queue == NONE => 0,
+            keys => keys.cells().iter().map(|&cell| self.cost_of_next(cell)).sum(),
         }
     }
 
     /// Return the cost of releasing a key and granting it to its first waiter.
-    fn cost_of_next(&self, slot: u32) -> usize {
-        let first = self.waiters.get(self.first_waiter(slot));
-        1 + first.map_or(0, |waiter| waiter.keys.slots().len())
+    fn cost_of_next(&self, cell: u32) -> usize {
+        let first = self.waiters.get(self.first_waiter(cell));
+        1 + first.map_or(0, |waiter| waiter.keys.cells().len())
     }
 
     /// Return the worst-case cost of granting a key to the next waiter when the first waiter leaves
     /// the queue.
-    fn cost_behind(&self, slot: u32) -> usize {
-        let slot = &self.keys[slot];
-        let is_exclusive = slot.ticket != NONE && self.holders_with(slot.ticket).is_none();
-        if is_exclusive || self.queues[slot.queue].attached() < 2 {
+    fn cost_behind(&self, cell: u32) -> usize {
+        let cell = &self.keys[cell];
+        let is_exclusive = cell.ticket != NONE && self.holders_with(cell.ticket).is_none();
+        if is_exclusive || self.queues[cell.queue].attached() < 2 {
             0
         } else if self.waiting_sets > 0 {
             SET_KEYS_MAX

@@ -71,13 +71,13 @@ fn call(request: Request, log: Log) -> Response {
 
 /// Connect a client that holds the keys `a` and `b` with the tokens 1 and 2, and waits for `a` again.
 fn add_client(core: &mut Dispatcher<(), Memory>) {
-    let slot = core.open((), "peer".into(), "tcp", Default::default(), 0);
+    let handle = core.open((), "peer".into(), "tcp", Default::default(), 0);
     let (start, label) = ([&[5][..], &[7; 28]].concat(), b"x");
-    let covered = [MAC_CONTEXT_CLIENT, core.connections[slot].output().1, &start, label].concat();
+    let covered = [MAC_CONTEXT_CLIENT, core.connections[handle].output().1, &start, label].concat();
     let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &[]), &covered);
-    core.feed(slot, &[&[OP_HELLO, 0, 62][..], &start, mac.as_ref(), label].concat(), 0);
+    core.feed(handle, &[&[OP_HELLO, 0, 62][..], &start, mac.as_ref(), label].concat(), 0);
     for (id, key) in [(1, b'a'), (2, b'b'), (3, b'a')] {
-        core.feed(slot, &[&[OP_ACQUIRE, 0, 17][..], &[id; 8], &[1; 8], &[key]].concat(), 0);
+        core.feed(handle, &[&[OP_ACQUIRE, 0, 17][..], &[id; 8], &[1; 8], &[key]].concat(), 0);
     }
     core.end_turn(0);
     assert_eq!((core.table().last_token, core.table().waiters.len()), (2, 1));

@@ -35,25 +35,25 @@ pub fn handshake(input: &[u8]) -> bool {
         1,
         0,
     );
-    let slot = dispatcher.open((), "peer".into(), "tcp", Default::default(), 0);
+    let handle = dispatcher.open((), "peer".into(), "tcp", Default::default(), 0);
     let mut data = data.to_vec();
     let hello_end = data.get(2).map_or(0, |&length| HEADER_BYTES + usize::from(length));
     let is_signed = control >= 0x80 && (MAC.end..=data.len()).contains(&hello_end);
     if is_signed {
-        let greeting = dispatcher.connections[slot].output().1;
+        let greeting = dispatcher.connections[handle].output().1;
         let covered =
             [MAC_CONTEXT_CLIENT, greeting, &data[HEADER_BYTES..MAC.start], &data[MAC.end..hello_end]].concat();
         data[MAC].copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), &covered).as_ref());
     }
     for part in data.chunks(1 + usize::from(control & 0x7F)) {
-        dispatcher.feed(slot, part, 0);
+        dispatcher.feed(handle, part, 0);
         dispatcher.end_turn(0);
     }
     dispatcher.end_turn(60_000_000_000);
-    assert!(matches!(dispatcher.connections[slot].state, State::Lingering { .. } | State::Closed));
+    assert!(matches!(dispatcher.connections[handle].state, State::Lingering { .. } | State::Closed));
     assert!(dispatcher.handshakes.is_empty() && dispatcher.table().connections.is_empty());
 
-    let (mut output, mut ops) = (&dispatcher.connections[slot].output().1[GREETING_BYTES..], Vec::new());
+    let (mut output, mut ops) = (&dispatcher.connections[handle].output().1[GREETING_BYTES..], Vec::new());
     while let Some((&[op, high, low], rest)) = output.split_first_chunk() {
         let (length, (least, most)) = (usize::from(u16::from_be_bytes([high, low])), server_body_bytes(op).unwrap());
         assert!((least..=most).contains(&length));

@@ -81,9 +81,9 @@ fn overview(table: &Table) -> (Vec<u32>, Vec<u32>) {
     let is_waiter = |&number: &u32| table.waiters.get(number).is_some();
     let next = |&number: &u32| Some(table.waiters[number].after).filter(is_waiter);
     let waiters = Vec::from_iter(std::iter::successors(Some(table.line.first).filter(is_waiter), next).take(ITEMS_MAX));
-    let mut wanted = Vec::from_iter(waiters.iter().flat_map(|&number| table.waiters[number].keys.slots()).copied());
+    let mut wanted = Vec::from_iter(waiters.iter().flat_map(|&number| table.waiters[number].keys.cells()).copied());
     wanted.retain(is_first_seen());
-    let holders = |count| wanted.iter().flat_map(move |&slot| table.holders_of(slot, 0).1.take(count));
+    let holders = |count| wanted.iter().flat_map(move |&cell| table.holders_of(cell, 0).1.take(count));
     let mut others = Vec::from_iter(table.tickets.iter().map(|(number, _)| number).take(ITEMS_MAX));
     others.sort_by_key(|&number| table.tickets[number].token);
     let tickets = holders(1).chain(holders(ITEMS_MAX)).chain(others).filter(is_first_seen());

@@ -143,12 +143,12 @@ impl<S> ClusterNode<S> {
     // Called by the driver
 
     /// Handle a client's bytes.
-    pub fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
-        if self.serving.connections[slot].is_in_handshake() {
+    pub fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
+        if self.serving.connections[handle].is_in_handshake() {
             // The welcome must not name a leader that this node is no longer sure of.
             self.update_leader(now);
         }
-        self.serving.feed(slot, data, now);
+        self.serving.feed(handle, data, now);
     }
 
     /// Handle a message from an authenticated peer in the same cluster.
@@ -473,7 +473,7 @@ impl<S> ClusterNode<S> {
             let requests: usize = proposed.runs.iter().map(|run| run.requests).sum();
             let expected = serving.mode.queue.requests + requests.max(answered.len());
             let took_ns = (self.raft.cluster_time(now_ns) - entry.stamp) as i64;
-            let heard_ns = |number| Some(serving.connections[serving.slot_of(number)?].heard_ns as i64);
+            let heard_ns = |number| Some(serving.connections[serving.handle_of(number)?].heard_ns as i64);
             self.callers.answered(answered, expected, took_ns, now_ns, heard_ns);
         }
         Ok(())

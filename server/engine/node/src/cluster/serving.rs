@@ -127,9 +127,9 @@ impl Mode for Serving {
         }
     }
 
-    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, now: u64) {
+    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, now: u64) {
         let Dispatcher { mode: serving, authority, log, .. } = dispatcher;
-        let connection = &mut dispatcher.connections[slot];
+        let connection = &mut dispatcher.connections[handle];
         connection.served.reported_leader = serving.leader_slot;
         // While nothing can be logged, clients that come and go would pile up in the queue.
         if matches!(authority.role, ROLE_STANDALONE | ROLE_LEADER) && !serving.refuses_all() {
@@ -148,23 +148,23 @@ impl Mode for Serving {
         }
     }
 
-    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, data: &[u8], now: u64) {
-        let (connection, batch) = (&mut dispatcher.connections[slot], &mut dispatcher.mode.batch);
+    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64) {
+        let (connection, batch) = (&mut dispatcher.connections[handle], &mut dispatcher.mode.batch);
         let (number, before, may_share) = (connection.number, connection.out.len(), connection.may_share());
         batch.clear();
         let is_valid = batch.feed(number, may_share, data, &mut connection.rest, &mut connection.out);
         if !batch.commands.is_empty() {
             let (client, body, requests) = (client_of(connection), batch.data.clone(), batch.commands.len());
-            dispatcher.queue_requests(slot, TurnRun { number, client, kind: batch::FRAMES, body, requests }, now);
+            dispatcher.queue_requests(handle, TurnRun { number, client, kind: batch::FRAMES, body, requests }, now);
         } else if connection.out.len() > before {
             // A client that only pings is idle, and needs no large buffer.
             connection.out.shrink_to_fit();
         }
-        if dispatcher.connections[slot].out.len() > before {
-            dispatcher.announce(slot);
+        if dispatcher.connections[handle].out.len() > before {
+            dispatcher.announce(handle);
         }
         if !is_valid {
-            dispatcher.refuse(slot, frames::explain(&dispatcher.connections[slot].rest, may_share), now);
+            dispatcher.refuse(handle, frames::explain(&dispatcher.connections[handle].rest, may_share), now);
         }
     }
 
@@ -229,34 +229,34 @@ impl<S> Dispatcher<S, Serving> {
         Dispatcher::with_mode(serving, authority, limits, secrets, log)
     }
 
-    /// Return the slot of the connection with this number, if it still exists.
-    pub(super) fn slot_of(&self, number: u64) -> Option<u32> {
+    /// Return the handle of the connection with this number, if it still exists.
+    pub(super) fn handle_of(&self, number: u64) -> Option<u32> {
         self.connections.get(number as u32).filter(|connection| connection.number == number).map(|_| number as u32)
     }
 
     // Input
 
-    fn queue_requests(&mut self, slot: u32, mut run: TurnRun, now: u64) {
-        let serves = self.connections[slot].served.serves;
+    fn queue_requests(&mut self, handle: u32, mut run: TurnRun, now: u64) {
+        let serves = self.connections[handle].served.serves;
         if serves && self.mode.term_version < SHARING_VERSION {
             // Old nodes couldn't read these from the log.
             let refused = run.take_refused(|command, _| wire::is_sharing_op(command.op));
-            self.answer_with_error(slot, ERROR_UPGRADE_PENDING, UPGRADE_PENDING, refused);
+            self.answer_with_error(handle, ERROR_UPGRADE_PENDING, UPGRADE_PENDING, refused);
         }
         if serves && self.mode.is_overfull {
-            self.refuse_new_keys(slot, &mut run, now);
+            self.refuse_new_keys(handle, &mut run, now);
         }
         if !serves || self.mode.refuses_all() {
-            self.refuse_requests(slot, &run);
+            self.refuse_requests(handle, &run);
         } else if run.requests > 0 {
             self.mode.queue.add(run);
         }
     }
 
     /// Answer the sets that would add a key to the table. A resent request names no new key, so it passes.
-    fn refuse_new_keys(&mut self, slot: u32, run: &mut TurnRun, now: u64) {
+    fn refuse_new_keys(&mut self, handle: u32, run: &mut TurnRun, now: u64) {
         self.mode.check_held_keys();
-        let (connection, table) = (&mut self.connections[slot], &self.mode.replica.table);
+        let (connection, table) = (&mut self.connections[handle], &self.mode.replica.table);
         let prefix = connection.identity.as_ref().map_or(&[][..], |identity| identity.prefix());
         let adds_key = |command: &Command, body: &[u8]| {
             // The reply must not reveal whether another team's key is in use.
@@ -271,16 +271,16 @@ impl<S> Dispatcher<S, Serving> {
         }
     }
 
-    fn refuse_requests(&mut self, slot: u32, run: &TurnRun) {
+    fn refuse_requests(&mut self, handle: u32, run: &TurnRun) {
         let text =
             if self.mode.is_alone { format!("{}; nothing was done", self.mode.full_cause) } else { NOT_LEADING.into() };
-        self.answer_with_error(slot, ERROR_NOT_SERVING, &text, run.commands().map(|(command, _)| command.request_id));
+        self.answer_with_error(handle, ERROR_NOT_SERVING, &text, run.commands().map(|(command, _)| command.request_id));
     }
 
-    fn answer_with_error(&mut self, slot: u32, code: u8, text: &str, request_ids: impl IntoIterator<Item = u64>) {
+    fn answer_with_error(&mut self, handle: u32, code: u8, text: &str, request_ids: impl IntoIterator<Item = u64>) {
         for request_id in request_ids {
             *self.counters.errors.entry(code).or_default() += 1;
-            self.send(slot, &Refusal { request_id, ..Refusal::new(code, text) }.frame());
+            self.send(handle, &Refusal { request_id, ..Refusal::new(code, text) }.frame());
         }
     }
 
@@ -292,8 +292,8 @@ impl<S> Dispatcher<S, Serving> {
         let refused_all = self.mode.refuses_all();
         (self.mode.is_disk_full, self.mode.full_cause) = (is_full, cause.into());
         if refused_all && !is_full {
-            for slot in self.client_slots() {
-                let connection = &mut self.connections[slot];
+            for handle in self.client_handles() {
+                let connection = &mut self.connections[handle];
                 if !connection.served.serves && !connection.is_closing() {
                     self.mode.serve(connection);
                 }
@@ -304,9 +304,9 @@ impl<S> Dispatcher<S, Serving> {
         }
         self.mode.queue.applied(&unsynced);
         for run in unsynced.into_iter().chain(self.mode.queue.clear()) {
-            match self.slot_of(run.number) {
+            match self.handle_of(run.number) {
                 _ if run.kind != batch::FRAMES => self.mode.queue.add(run),
-                Some(slot) if !self.connections[slot].has_said_all() => self.refuse_requests(slot, &run),
+                Some(handle) if !self.connections[handle].has_said_all() => self.refuse_requests(handle, &run),
                 _ => {}
             }
         }
@@ -324,16 +324,16 @@ impl<S> Dispatcher<S, Serving> {
         });
         self.mode.answered = answered;
         for run in runs.iter().filter(|run| run.kind == batch::DETACH) {
-            if let Some(slot) = self.slot_of(run.number) {
-                self.connections[slot].served.is_detached = true;
+            if let Some(handle) = self.handle_of(run.number) {
+                self.connections[handle].served.is_detached = true;
             }
         }
         let table = &mut self.mode.replica.table;
         let (refused, events) = (take(&mut table.refused), take(&mut table.counts.events));
         self.mode.replica.forget_results();
         for (number, frame) in refused {
-            if let Some(slot) = self.slot_of(number) {
-                self.refuse(slot, Refusal::of_frame(&frame), now);
+            if let Some(handle) = self.handle_of(number) {
+                self.refuse(handle, Refusal::of_frame(&frame), now);
             }
         }
         events.into_iter().for_each(|event| self.log_table_event(event, now));
@@ -355,10 +355,12 @@ impl<S> Dispatcher<S, Serving> {
         let (before, _) = self.mode.look;
         self.mode.look = (before.wrapping_add(1), now + self.limits.keepalive_s * SECOND / 2);
         for client in self.mode.queue.clients() {
-            let Some(&slot) = self.clients.get(&client).filter(|&&slot| self.part_bytes(slot) == 0) else { continue };
-            let served = &mut self.connections[slot].served;
+            let Some(&handle) = self.clients.get(&client).filter(|&&handle| self.part_bytes(handle) == 0) else {
+                continue;
+            };
+            let served = &mut self.connections[handle].served;
             if served.serves && served.unanswered_at.replace(self.mode.look.0) == Some(before) {
-                self.send(slot, &frames::sign_of_life());
+                self.send(handle, &frames::sign_of_life());
             }
         }
     }
@@ -417,11 +419,11 @@ impl<S> Dispatcher<S, Serving> {
     /// Name the leader to the clients that aren't served and haven't been told yet.
     fn announce_leader(&mut self) {
         let (leader_slot, frame) = (self.mode.leader_slot, frames::leader(&self.authority.leader));
-        for slot in self.client_slots() {
-            let served = &mut self.connections[slot].served;
+        for handle in self.client_handles() {
+            let served = &mut self.connections[handle].served;
             if !served.serves && ![NOBODY.slot, served.reported_leader].contains(&leader_slot) {
                 served.reported_leader = leader_slot;
-                self.send(slot, &frame);
+                self.send(handle, &frame);
             }
         }
     }
@@ -431,13 +433,13 @@ impl<S> Dispatcher<S, Serving> {
         (self.mode.leading_term, self.mode.queue) = (0, TurnQueue::new(self.mode.queue.work_max));
         let frame = frames::leader(&self.authority.leader);
         let welcomed = self.connections.iter().filter(|(_, connection)| connection.identity.is_some());
-        for slot in welcomed.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            let connection = &mut self.connections[slot];
+        for handle in welcomed.map(|(handle, _)| handle).collect::<Vec<_>>() {
+            let connection = &mut self.connections[handle];
             connection.served.reported_leader = self.mode.leader_slot;
             if take(&mut connection.served.serves) {
-                self.end(slot, "leader_changed", LastFrame::Bytes(frame.clone()), now);
+                self.end(handle, "leader_changed", LastFrame::Bytes(frame.clone()), now);
             } else if !connection.is_closing() {
-                self.send(slot, &frame);
+                self.send(handle, &frame);
             }
         }
     }

@@ -11,26 +11,26 @@ use crate::frames::{Hello, Refusal};
 use crate::log::{Level, Value};
 
 impl<S, M: Mode> Dispatcher<S, M> {
-    pub(super) fn take_hello(&mut self, slot: u32, data: &[u8], now: u64) {
-        let data = [&take(&mut self.connections[slot].rest), data].concat();
+    pub(super) fn take_hello(&mut self, handle: u32, data: &[u8], now: u64) {
+        let data = [&take(&mut self.connections[handle].rest), data].concat();
         match Hello::read(&data) {
-            Err(refusal) => self.refuse(slot, refusal, now),
-            Ok(None) => self.connections[slot].rest = data,
+            Err(refusal) => self.refuse(handle, refusal, now),
+            Ok(None) => self.connections[handle].rest = data,
             Ok(Some((hello, requests))) => {
-                if self.admit(slot, &hello, now) {
-                    self.take_requests(slot, requests, now);
+                if self.admit(handle, &hello, now) {
+                    self.take_requests(handle, requests, now);
                 }
             }
         }
     }
 
     /// Answer a hello, and return whether the client is welcome.
-    fn admit(&mut self, slot: u32, hello: &Hello, now: u64) -> bool {
-        let connection = &mut self.connections[slot];
+    fn admit(&mut self, handle: u32, hello: &Hello, now: u64) -> bool {
+        let connection = &mut self.connections[handle];
         let Some(secret) = hello.secret(&connection.greeting, &self.secrets).cloned() else {
             connection.state = State::Denied;
             let due_ns = now + connection.denial_delay_ns;
-            self.set_timer(slot, due_ns);
+            self.set_timer(handle, due_ns);
             return false;
         };
         let (client, hello_number, label) = (hello.client(), hello.number(), hello.label());
@@ -40,29 +40,29 @@ impl<S, M: Mode> Dispatcher<S, M> {
             let mut who = newcomer();
             let other = self.secret_of_client(client).filter(|_| secret.prefix.is_some());
             who.extend(other.map(|name| ("other_secret", Value::text(name))));
-            self.refuse_naming(slot, Refusal::new(ERROR_FORBIDDEN, text), who, now);
+            self.refuse_naming(handle, Refusal::new(ERROR_FORBIDDEN, text), who, now);
             return false;
         }
         if let Some(&rival) = self.clients.get(&client) {
             let rival_number = self.connections[rival].identity.as_ref().map_or(0, |it| it.hello_number);
-            let loser = if hello_number > rival_number { rival } else { slot };
+            let loser = if hello_number > rival_number { rival } else { handle };
             let text = format!("replaced by connection {} of the same client", hello_number.max(rival_number));
             let rival_secret = self.connections[rival].secret_name().filter(|&name| name != secret.name);
-            let winner = rival_secret.map(|name| if loser == slot { name } else { &secret.name });
-            let mut more = if loser == slot && winner.is_some() { newcomer() } else { Vec::new() };
+            let winner = rival_secret.map(|name| if loser == handle { name } else { &secret.name });
+            let mut more = if loser == handle && winner.is_some() { newcomer() } else { Vec::new() };
             more.extend(winner.map(|name| ("other_secret", Value::text(name))));
             self.refuse_naming(loser, Refusal::new(ERROR_TAKEN_OVER, text), more, now);
-            if loser == slot {
+            if loser == handle {
                 return false;
             }
         } else if self.clients.len() as u64 >= self.limits.connections {
             self.log_limit("connections", self.limits.connections, now);
-            self.refuse(slot, Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many connections; try again later"), now);
+            self.refuse(handle, Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many connections; try again later"), now);
             return false;
         }
-        self.leave_handshakes(slot);
-        self.clients.insert(client, slot);
-        let connection = &mut self.connections[slot];
+        self.leave_handshakes(handle);
+        self.clients.insert(client, handle);
+        let connection = &mut self.connections[handle];
         connection.out.extend(hello.welcome(
             &connection.greeting,
             &secret,
@@ -73,9 +73,9 @@ impl<S, M: Mode> Dispatcher<S, M> {
         (connection.state, connection.heard_ns) = (State::Open, now);
         *self.counters.welcomed.entry(connection.kind()).or_default() += 1;
         self.log.limited(now, Level::Debug, "connected", "", || connection.fields());
-        M::connected(self, slot, now);
-        self.set_timer(slot, now + self.silence_ns());
-        self.announce(slot);
+        M::connected(self, handle, now);
+        self.set_timer(handle, now + self.silence_ns());
+        self.announce(handle);
         true
     }
 
@@ -94,8 +94,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
     }
 
-    pub(super) fn leave_handshakes(&mut self, slot: u32) {
-        let place = self.connections[slot].place;
+    pub(super) fn leave_handshakes(&mut self, handle: u32) {
+        let place = self.connections[handle].place;
         self.handshakes.swap_remove(place);
         if let Some(&moved) = self.handshakes.get(place) {
             self.connections[moved].place = place;

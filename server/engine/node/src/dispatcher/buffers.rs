@@ -63,13 +63,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     /// Measure the buffers. If they exceed the limit, close the connections that use the most until
-    /// three quarters are left, and return their slots. Their output is discarded, maybe inside a frame,
+    /// three quarters are left, and return their handles. Their output is discarded, maybe inside a frame,
     /// so the driver must send nothing more. They are closed in the next turn.
     pub fn limit_buffers(&mut self, bytes_of_socket: impl Fn(&S) -> usize, now: u64) -> Vec<u32> {
         let Some(limit) = self.limits.buffered_bytes else { return Vec::new() };
-        let mut users: Vec<_> = self.connections.iter().map(|(slot, _)| (0, slot)).collect();
-        for (bytes, slot) in &mut users {
-            let connection = &mut self.connections[*slot];
+        let mut users: Vec<_> = self.connections.iter().map(|(handle, _)| (0, handle)).collect();
+        for (bytes, handle) in &mut users {
+            let connection = &mut self.connections[*handle];
             if !connection.is_blocked && connection.out.capacity() > SMALL_BYTES {
                 connection.out.shrink_to_fit();
             }
@@ -81,13 +81,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
         if total > limit {
             self.log_limit("buffered_bytes", limit, now);
             users.sort_unstable_by_key(|&user| Reverse(user));
-            for (bytes, slot) in users {
+            for (bytes, handle) in users {
                 if total <= limit / 4 * 3 {
                     break;
                 }
                 total -= bytes;
-                self.evict(slot, now);
-                closed.push(slot);
+                self.evict(handle, now);
+                closed.push(handle);
             }
         }
         self.buffers.measured_bytes = (total, self.buffers.blocked_bytes as u64);
@@ -95,12 +95,12 @@ impl<S, M: Mode> Dispatcher<S, M> {
         closed
     }
 
-    fn evict(&mut self, slot: u32, now: u64) {
-        if matches!(self.connections[slot].state, State::Lingering { .. }) {
-            self.ending.push(Ending { slot, last_frame: LastFrame::Bytes(Vec::new()), lingers: false });
+    fn evict(&mut self, handle: u32, now: u64) {
+        if matches!(self.connections[handle].state, State::Lingering { .. }) {
+            self.ending.push(Ending { handle, last_frame: LastFrame::Bytes(Vec::new()), lingers: false });
         }
-        self.refuse(slot, Refusal::new(ERROR_SLOW_READER, FULL), now);
-        let connection = &mut self.connections[slot];
+        self.refuse(handle, Refusal::new(ERROR_SLOW_READER, FULL), now);
+        let connection = &mut self.connections[handle];
         (connection.out, connection.sent) = (Vec::new(), 0);
         self.buffers.recount(connection);
     }

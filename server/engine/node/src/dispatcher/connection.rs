@@ -61,7 +61,7 @@ pub(crate) struct Served {
 pub struct Connection<S> {
     pub socket: S,
     pub state: State,
-    /// A serial number in the upper half and the slot in the lower half. Unlike a slot, it is not
+    /// A serial number in the upper half and the handle in the lower half. Unlike a handle, it is not
     /// reused, so replies for a closed connection can't reach its successor.
     pub number: u64,
     pub peer: String,

@@ -40,8 +40,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
             fields.extend(token.map(|token| ("token", Value::plain(token))));
             fields.push(("client_id", Value::plain(client)));
             fields.extend(held_ns.map(|held_ns| ("held_s", Value::seconds(held_ns))));
-            if let Some(&slot) = self.clients.get(&client) {
-                let about_client = self.connections[slot].fields();
+            if let Some(&handle) = self.clients.get(&client) {
+                let about_client = self.connections[handle].fields();
                 let shown = if token.is_some() { &["peer", "label"][..] } else { &["label", "peer", "secret"] };
                 fields.extend(shown.iter().filter_map(|name| about_client.iter().find(|it| it.0 == *name).cloned()));
             }

@@ -94,10 +94,10 @@ pub trait Mode: Sized {
     fn part_bytes<S>(&self, connection: &Connection<S>) -> usize;
 
     /// Handle a client that has just been welcomed.
-    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, now: u64);
+    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, now: u64);
 
     /// Handle a welcomed client's input.
-    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, data: &[u8], now: u64);
+    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64);
 
     /// Handle the end of a welcomed client's connection. Nothing more is read from it.
     fn disconnected<S>(&mut self, connection: &Connection<S>);

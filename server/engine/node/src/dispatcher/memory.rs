@@ -34,25 +34,25 @@ impl Mode for Memory {
         }
     }
 
-    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, _: u64) {
-        let connection = &dispatcher.connections[slot];
+    fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, _: u64) {
+        let connection = &dispatcher.connections[handle];
         let identity = connection.identity.as_ref().expect("a welcomed client");
         let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
         dispatcher.mode.batch.connect(connection.number, identity.client, label, prefix).expect("a valid run");
     }
 
-    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, slot: u32, data: &[u8], now: u64) {
-        let (connection, batch) = (&mut dispatcher.connections[slot], &mut dispatcher.mode.batch);
+    fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64) {
+        let (connection, batch) = (&mut dispatcher.connections[handle], &mut dispatcher.mode.batch);
         let (before, runs, may_share) = (connection.out.len(), batch.runs.len(), connection.may_share());
         if !batch.feed(connection.number, may_share, data, &mut connection.rest, &mut connection.out) {
             let refusal = frames::explain(&connection.rest, may_share);
-            dispatcher.refuse(slot, refusal, now);
+            dispatcher.refuse(handle, refusal, now);
         } else if connection.out.len() > before {
             if batch.runs.len() == runs {
                 // A client that only pings is idle, and needs no large buffer.
                 connection.out.shrink_to_fit();
             }
-            dispatcher.announce(slot);
+            dispatcher.announce(handle);
         }
     }
 

@@ -66,9 +66,9 @@ pub struct Dispatcher<S, M = Memory> {
     pub counters: Counters,
     pub log: Log,
     pub is_draining: bool,
-    /// The connections by slot, until the driver removes them.
+    /// The connections, until the driver removes them. A handle is a position in this slab.
     pub connections: Slab<Connection<S>>,
-    /// The slots of the connections that are still in the handshake.
+    /// The handles of the connections that are still in the handshake.
     pub handshakes: Vec<u32>,
     /// Returns whether a socket has input that `feed` has yet to get. The dispatcher asks before it closes a
     /// connection for a missing hello or for silence.
@@ -76,7 +76,7 @@ pub struct Dispatcher<S, M = Memory> {
     /// If this is empty, all secrets have been revoked, and nobody is admitted.
     secrets: Vec<Secret>,
     pub(crate) authority: Authority,
-    /// The slot of each connected client.
+    /// The handle of each connected client.
     pub(crate) clients: HashMap<u64, u32>,
     timers: BTreeSet<(u64, u32)>,
     ending: Vec<Ending>,
@@ -89,7 +89,7 @@ pub struct Dispatcher<S, M = Memory> {
 
 /// A connection that has ended, and has yet to get its last frame.
 struct Ending {
-    slot: u32,
+    handle: u32,
     last_frame: LastFrame,
     /// Whether the client gets time to read its output.
     lingers: bool,
@@ -136,13 +136,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     // Input
 
-    /// Greet a new connection, and return its slot.
+    /// Greet a new connection, and return its handle.
     pub fn open(&mut self, socket: S, peer: String, transport: &'static str, entropy: Entropy, now: u64) -> u32 {
         let (nonce, drawn) = entropy.split_at(NONCE_BYTES);
         let [delay, evicted] = [0, 4].map(|at| ticketing_table::wire::u32_at(drawn, at));
         let delay_ms = AUTH_FAILED_DELAY_MS_MIN + delay % (AUTH_FAILED_DELAY_MS_MAX - AUTH_FAILED_DELAY_MS_MIN + 1);
         let greeting = frames::greeting(&self.authority, nonce);
-        let slot = self.connections.add(Connection {
+        let handle = self.connections.add(Connection {
             socket,
             state: State::Greeted,
             number: 0,
@@ -163,55 +163,55 @@ impl<S, M: Mode> Dispatcher<S, M> {
             served: Default::default(),
         });
         self.serial += 1;
-        self.connections[slot].number = self.serial << 32 | u64::from(slot);
-        self.handshakes.push(slot);
-        self.await_hello(slot, now);
-        self.announce(slot);
+        self.connections[handle].number = self.serial << 32 | u64::from(handle);
+        self.handshakes.push(handle);
+        self.await_hello(handle, now);
+        self.announce(handle);
         let earlier = self.handshakes.len() - 1;
         if self.is_draining {
-            self.refuse(slot, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
+            self.refuse(handle, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
         } else if earlier as u64 >= self.limits.handshakes {
             // If the oldest were evicted, a crowd of clients would push each other out.
             self.log_limit("handshakes", self.limits.handshakes, now);
             let refusal = Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many open handshakes");
             self.refuse(self.handshakes[evicted as usize % earlier], refusal, now);
         }
-        slot
+        handle
     }
 
     /// Start the time limit for the hello. The driver calls this again after a TLS handshake.
-    pub fn await_hello(&mut self, slot: u32, now: u64) {
-        if self.connections[slot].state == State::Greeted {
-            self.connections[slot].heard_ns = now;
-            self.set_timer(slot, now + ns(HANDSHAKE_TIMEOUT_MS));
+    pub fn await_hello(&mut self, handle: u32, now: u64) {
+        if self.connections[handle].state == State::Greeted {
+            self.connections[handle].heard_ns = now;
+            self.set_timer(handle, now + ns(HANDSHAKE_TIMEOUT_MS));
         }
     }
 
     /// Return how many bytes `feed` should get from a connection in this turn. With 0, its input must wait.
-    pub fn part_bytes(&self, slot: u32) -> usize {
-        self.mode.part_bytes(&self.connections[slot])
+    pub fn part_bytes(&self, handle: u32) -> usize {
+        self.mode.part_bytes(&self.connections[handle])
     }
 
-    pub fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
-        match self.connections[slot].state {
-            State::Open | State::Paused => self.take_requests(slot, data, now),
-            State::Greeted => self.take_hello(slot, data, now),
+    pub fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
+        match self.connections[handle].state {
+            State::Open | State::Paused => self.take_requests(handle, data, now),
+            State::Greeted => self.take_hello(handle, data, now),
             _ => return,
         }
         self.counters.received_bytes += data.len() as u64;
     }
 
     /// The client has finished sending. It still gets the replies to its requests.
-    pub fn eof(&mut self, slot: u32, now: u64) {
-        self.end(slot, "eof", LastFrame::Bytes(Vec::new()), now);
-        self.announce(slot);
+    pub fn eof(&mut self, handle: u32, now: u64) {
+        self.end(handle, "eof", LastFrame::Bytes(Vec::new()), now);
+        self.announce(handle);
     }
 
     /// Accept these secrets, and close the connections that used another or whose prefix has changed.
     pub fn replace_secrets(&mut self, secrets: Vec<Secret>, now: u64) {
         self.secrets = secrets;
-        for slot in self.client_slots() {
-            let connection = &mut self.connections[slot];
+        for handle in self.client_handles() {
+            let connection = &mut self.connections[handle];
             let Some(Identity { secret: used, .. }) = &mut connection.identity else { continue };
             // As in a handshake, the last of several names for one secret counts.
             let (level, reason, last_frame) = match self.secrets.iter().rfind(|secret| secret.value == used.value) {
@@ -223,42 +223,42 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 }
             };
             self.log.limited(now, level, reason, "", || connection.fields());
-            self.end(slot, reason, last_frame, now);
+            self.end(handle, reason, last_frame, now);
         }
     }
 
     /// Ask every client to leave.
     pub fn drain(&mut self, now: u64) {
         self.is_draining = true;
-        while let Some(&slot) = self.handshakes.last() {
-            self.refuse(slot, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
+        while let Some(&handle) = self.handshakes.last() {
+            self.refuse(handle, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
         }
-        for slot in self.client_slots() {
-            self.end(slot, "drained", LastFrame::Farewell, now);
+        for handle in self.client_handles() {
+            self.end(handle, "drained", LastFrame::Farewell, now);
         }
     }
 
-    fn take_requests(&mut self, slot: u32, data: &[u8], now: u64) {
-        self.connections[slot].heard_ns = now;
-        M::receive(self, slot, data, now);
+    fn take_requests(&mut self, handle: u32, data: &[u8], now: u64) {
+        self.connections[handle].heard_ns = now;
+        M::receive(self, handle, data, now);
     }
 
-    /// Return the slots of the connected clients in ascending order, so that a simulation can be repeated.
-    pub(crate) fn client_slots(&self) -> Vec<u32> {
-        let mut slots: Vec<u32> = self.clients.values().copied().collect();
-        slots.sort_unstable();
-        slots
+    /// Return the handles of the connected clients in ascending order, so that a simulation can be repeated.
+    pub(crate) fn client_handles(&self) -> Vec<u32> {
+        let mut handles: Vec<u32> = self.clients.values().copied().collect();
+        handles.sort_unstable();
+        handles
     }
 
     // Closing
 
-    pub(crate) fn refuse(&mut self, slot: u32, refusal: Refusal, now: u64) {
-        self.refuse_naming(slot, refusal, Vec::new(), now);
+    pub(crate) fn refuse(&mut self, handle: u32, refusal: Refusal, now: u64) {
+        self.refuse_naming(handle, refusal, Vec::new(), now);
     }
 
     /// Refuse a connection, and add these fields to the log line.
-    fn refuse_naming(&mut self, slot: u32, refusal: Refusal, more: Fields, now: u64) {
-        let connection = &self.connections[slot];
+    fn refuse_naming(&mut self, handle: u32, refusal: Refusal, more: Fields, now: u64) {
+        let connection = &self.connections[handle];
         if connection.is_closing() {
             return;
         }
@@ -275,17 +275,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
         if let Some(level) = level {
             self.log.limited(now, level, reason, &refusal.text, || [connection.fields(), more].concat());
         }
-        self.end(slot, reason, LastFrame::Bytes(refusal.frame()), now);
+        self.end(handle, reason, LastFrame::Bytes(refusal.frame()), now);
     }
 
     /// Log a failed TLS handshake, and end its connection.
-    pub fn tls_failed(&mut self, slot: u32, text: &str, now: u64) {
-        self.log.limited(now, Level::Warning, "tls_failed", text, || self.connections[slot].fields());
-        self.eof(slot, now);
+    pub fn tls_failed(&mut self, handle: u32, text: &str, now: u64) {
+        self.log.limited(now, Level::Warning, "tls_failed", text, || self.connections[handle].fields());
+        self.eof(handle, now);
     }
 
-    pub(crate) fn end(&mut self, slot: u32, reason: &'static str, last_frame: LastFrame, now: u64) {
-        let connection = &self.connections[slot];
+    pub(crate) fn end(&mut self, handle: u32, reason: &'static str, last_frame: LastFrame, now: u64) {
+        let connection = &self.connections[handle];
         if connection.is_closing() {
             return;
         }
@@ -297,17 +297,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
             let fields = || [vec![("reason", Value::text(reason))], connection.fields()].concat();
             self.log.limited(now, Level::Debug, "disconnected", "", fields);
         } else {
-            self.leave_handshakes(slot);
+            self.leave_handshakes(handle);
         }
-        self.ending.push(Ending { slot, last_frame, lingers: reason != "slow_reader" });
-        self.connections[slot].state = State::Ending;
-        self.set_timer(slot, NEVER);
+        self.ending.push(Ending { handle, last_frame, lingers: reason != "slow_reader" });
+        self.connections[handle].state = State::Ending;
+        self.set_timer(handle, NEVER);
     }
 
     /// Forget a connection that is lingering or closed, and drop its socket.
-    pub fn remove(&mut self, slot: u32) {
-        let connection = self.connections.remove(slot);
-        self.timers.remove(&(connection.due_ns, slot));
+    pub fn remove(&mut self, handle: u32) {
+        let connection = self.connections.remove(handle);
+        self.timers.remove(&(connection.due_ns, handle));
         self.buffers.blocked_bytes -= connection.blocked_bytes;
     }
 
@@ -319,13 +319,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
         // from them. Starting at the end sends a grant before the reply to the release that caused it.
         let table = self.mode.table();
         for link in table.dirty.iter().rev().map(|&link| &table.links[link]).filter(|link| !link.out.is_empty()) {
-            let slot = link.number as u32;
-            if self.connections.get(slot).is_some_and(|it| it.number == link.number && !it.has_said_all()) {
-                let connection = &mut self.connections[slot];
+            let handle = link.number as u32;
+            if self.connections.get(handle).is_some_and(|it| it.number == link.number && !it.has_said_all()) {
+                let connection = &mut self.connections[handle];
                 connection.out.extend_from_slice(&link.out);
                 answered(connection);
                 if !std::mem::replace(&mut connection.has_news, true) {
-                    self.with_news.push_back(slot);
+                    self.with_news.push_back(handle);
                 }
             }
         }
@@ -334,8 +334,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Give the connections that have ended their last frames, unless replies are still to come.
     pub(crate) fn finish_endings(&mut self, now: u64) {
         for ending in take(&mut self.ending) {
-            let Ending { slot, last_frame, lingers } = &ending;
-            let connection = &mut self.connections[*slot];
+            let Ending { handle, last_frame, lingers } = &ending;
+            let connection = &mut self.connections[*handle];
             if *lingers && self.mode.is_owed_replies(connection) {
                 self.ending.push(ending);
                 continue;
@@ -346,35 +346,35 @@ impl<S, M: Mode> Dispatcher<S, M> {
             }
             connection.state =
                 if *lingers { State::Lingering { until_ns: now + ns(DRAIN_TIMEOUT_MS) } } else { State::Closed };
-            self.set_timer(*slot, now + ns(CLOSING_LINGER_MS));
-            self.announce(*slot);
+            self.set_timer(*handle, now + ns(CLOSING_LINGER_MS));
+            self.announce(*handle);
         }
     }
 
     /// Append a frame to a connection's output.
-    pub(crate) fn send(&mut self, slot: u32, frame: &[u8]) {
-        self.connections[slot].out.extend(frame);
-        self.announce(slot);
+    pub(crate) fn send(&mut self, handle: u32, frame: &[u8]) {
+        self.connections[handle].out.extend(frame);
+        self.announce(handle);
     }
 
     /// Have `next_with_news` return this connection.
-    pub fn announce(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.connections[slot].has_news, true) {
-            self.with_news.push_back(slot);
+    pub fn announce(&mut self, handle: u32) {
+        if !std::mem::replace(&mut self.connections[handle].has_news, true) {
+            self.with_news.push_back(handle);
         }
     }
 
-    /// Return the slot of a connection that has new output or a new state.
+    /// Return the handle of a connection that has new output or a new state.
     pub fn next_with_news(&mut self) -> Option<u32> {
-        let slot = self.with_news.pop_front()?;
-        self.connections[slot].has_news = false;
-        Some(slot)
+        let handle = self.with_news.pop_front()?;
+        self.connections[handle].has_news = false;
+        Some(handle)
     }
 
     /// Record that the socket took this much output, and whether it has to wait before it takes more.
-    pub fn wrote(&mut self, slot: u32, bytes: usize, is_blocked: bool, now: u64) {
+    pub fn wrote(&mut self, handle: u32, bytes: usize, is_blocked: bool, now: u64) {
         self.counters.sent_bytes += bytes as u64;
-        let connection = &mut self.connections[slot];
+        let connection = &mut self.connections[handle];
         connection.is_blocked = is_blocked;
         let unsent = connection.advance(bytes) as u64;
         if is_blocked || connection.blocked_bytes > 0 {
@@ -382,10 +382,10 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
         if connection.state == State::Open && unsent > self.limits.unsent_bytes {
             (connection.state, connection.heard_ns) = (State::Paused, now);
-            self.set_timer(slot, now + ns(SLOW_READER_TIMEOUT_MS));
+            self.set_timer(handle, now + ns(SLOW_READER_TIMEOUT_MS));
         } else if connection.state == State::Paused && unsent <= self.limits.unsent_bytes / 4 {
             (connection.state, connection.heard_ns) = (State::Open, now);
-            self.set_timer(slot, now + self.silence_ns());
+            self.set_timer(handle, now + self.silence_ns());
         }
     }
 
@@ -393,8 +393,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     pub(crate) fn run_timers(&mut self, now: u64) {
         for _ in 0..TIMERS_PER_TURN {
-            let Some(&(_, slot)) = self.timers.first().filter(|&&(due_ns, _)| due_ns <= now) else { break };
-            self.on_timer(slot, now);
+            let Some(&(_, handle)) = self.timers.first().filter(|&&(due_ns, _)| due_ns <= now) else { break };
+            self.on_timer(handle, now);
         }
     }
 
@@ -406,8 +406,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// new deadline when it fires. Leases and waits are unaffected.
     #[cold]
     pub fn discount_stall(&mut self, stall_ns: u64, now: u64) {
-        for &(_, slot) in &self.timers {
-            let connection = &mut self.connections[slot];
+        for &(_, handle) in &self.timers {
+            let connection = &mut self.connections[handle];
             connection.heard_ns = now.min(connection.heard_ns + stall_ns);
             if let State::Lingering { until_ns } = &mut connection.state {
                 *until_ns = (*until_ns + stall_ns).min(now + ns(DRAIN_TIMEOUT_MS));
@@ -415,10 +415,10 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
     }
 
-    fn set_timer(&mut self, slot: u32, due_ns: u64) {
-        let earlier = std::mem::replace(&mut self.connections[slot].due_ns, due_ns);
-        self.timers.remove(&(earlier, slot));
-        self.timers.insert((due_ns, slot));
+    fn set_timer(&mut self, handle: u32, due_ns: u64) {
+        let earlier = std::mem::replace(&mut self.connections[handle].due_ns, due_ns);
+        self.timers.remove(&(earlier, handle));
+        self.timers.insert((due_ns, handle));
     }
 
     fn silence_ns(&self) -> u64 {
@@ -426,8 +426,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     /// Return when to look at a connection again, if its client hasn't used up its time.
-    fn time_left_until(&self, slot: u32, now: u64) -> Option<u64> {
-        let Connection { state, heard_ns, socket, .. } = &self.connections[slot];
+    fn time_left_until(&self, handle: u32, now: u64) -> Option<u64> {
+        let Connection { state, heard_ns, socket, .. } = &self.connections[handle];
         let allowed_ns = match state {
             State::Greeted => ns(HANDSHAKE_TIMEOUT_MS),
             State::Open => self.silence_ns(),
@@ -441,15 +441,15 @@ impl<S, M: Mode> Dispatcher<S, M> {
         (*state != State::Paused && (self.has_input)(socket)).then_some(now + UNREAD_NS)
     }
 
-    fn on_timer(&mut self, slot: u32, now: u64) {
-        if self.connections[slot].state == State::Open && self.part_bytes(slot) == 0 {
+    fn on_timer(&mut self, handle: u32, now: u64) {
+        if self.connections[handle].state == State::Open && self.part_bytes(handle) == 0 {
             // The connection may only look idle because the server has stopped reading from it.
-            self.connections[slot].heard_ns = now;
+            self.connections[handle].heard_ns = now;
         }
-        if let Some(due_ns) = self.time_left_until(slot, now) {
-            return self.set_timer(slot, due_ns);
+        if let Some(due_ns) = self.time_left_until(handle, now) {
+            return self.set_timer(handle, due_ns);
         }
-        let Connection { state, is_blocked, .. } = self.connections[slot];
+        let Connection { state, is_blocked, .. } = self.connections[handle];
         let (code, text) = match state {
             State::Greeted => (ERROR_HANDSHAKE_TIMEOUT, format!("no hello after {} s", HANDSHAKE_TIMEOUT_MS / 1000)),
             State::Denied if self.secrets.first().is_some_and(|secret| secret.value.is_empty()) => {
@@ -465,13 +465,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 (ERROR_IDLE_TIMEOUT, format!("nothing received for {silent_s} s; send a ping every {keepalive_s} s"))
             }
             State::Lingering { until_ns } if !is_blocked || now >= until_ns => {
-                self.connections[slot].state = State::Closed;
-                self.announce(slot);
-                return self.set_timer(slot, NEVER);
+                self.connections[handle].state = State::Closed;
+                self.announce(handle);
+                return self.set_timer(handle, NEVER);
             }
-            _ => return self.set_timer(slot, now + ns(CLOSING_LINGER_MS)),
+            _ => return self.set_timer(handle, now + ns(CLOSING_LINGER_MS)),
         };
-        self.refuse(slot, Refusal::new(code, text), now);
+        self.refuse(handle, Refusal::new(code, text), now);
     }
 }
 

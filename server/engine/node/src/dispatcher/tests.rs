@@ -5,7 +5,7 @@ use ring::hmac;
 use super::*;
 use crate::frames::SHARING_PROTOCOL;
 
-const SLOT: u32 = 0;
+const HANDLE: u32 = 0;
 const STALL_NS: u64 = 100 * SECOND;
 
 /// Return a dispatcher whose one connection entered `state` at time 0, and that state's timeout. The
@@ -13,28 +13,28 @@ const STALL_NS: u64 = 100 * SECOND;
 fn dispatcher_with(state: State) -> (Dispatcher<bool>, u64) {
     let mut dispatcher = Dispatcher::new(Limits::default(), Vec::new(), Log::silent(), 1, 0);
     dispatcher.has_input = |&has_input| has_input;
-    assert_eq!(dispatcher.open(false, "peer".into(), "tcp", Default::default(), 0), SLOT);
+    assert_eq!(dispatcher.open(false, "peer".into(), "tcp", Default::default(), 0), HANDLE);
     let mut allowed_ns = ns(HANDSHAKE_TIMEOUT_MS);
     if state != State::Greeted {
         let head = [&[SHARING_PROTOCOL][..], &1u64.to_be_bytes(), &1u32.to_be_bytes(), &[0; NONCE_BYTES]].concat();
-        let covered = [MAC_CONTEXT_CLIENT, &dispatcher.connections[SLOT].greeting, &head, b"test"].concat();
+        let covered = [MAC_CONTEXT_CLIENT, &dispatcher.connections[HANDLE].greeting, &head, b"test"].concat();
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), &covered);
         let body = [&head, mac.as_ref(), b"test"].concat();
-        dispatcher.feed(SLOT, &[&[OP_HELLO, 0, body.len() as u8], &body[..]].concat(), 0);
+        dispatcher.feed(HANDLE, &[&[OP_HELLO, 0, body.len() as u8], &body[..]].concat(), 0);
         allowed_ns = dispatcher.silence_ns();
     }
     if state == State::Paused {
         dispatcher.limits.unsent_bytes = 1;
-        dispatcher.wrote(SLOT, 0, true, 0);
+        dispatcher.wrote(HANDLE, 0, true, 0);
         allowed_ns = ns(SLOW_READER_TIMEOUT_MS);
     }
-    assert!(is_open_at(&mut dispatcher, 0) && dispatcher.connections[SLOT].state == state);
+    assert!(is_open_at(&mut dispatcher, 0) && dispatcher.connections[HANDLE].state == state);
     (dispatcher, allowed_ns)
 }
 
 fn is_open_at(dispatcher: &mut Dispatcher<bool>, now: u64) -> bool {
     dispatcher.end_turn(now);
-    !dispatcher.connections[SLOT].is_closing()
+    !dispatcher.connections[HANDLE].is_closing()
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_stall_extends_each_timeout_by_its_length() {
 #[test]
 fn a_timeout_that_began_after_a_stall_is_not_extended() {
     let (mut dispatcher, allowed_ns) = dispatcher_with(State::Greeted);
-    dispatcher.await_hello(SLOT, STALL_NS);
+    dispatcher.await_hello(HANDLE, STALL_NS);
     dispatcher.discount_stall(STALL_NS, STALL_NS);
     assert!(is_open_at(&mut dispatcher, STALL_NS + allowed_ns - 1));
     assert!(!is_open_at(&mut dispatcher, STALL_NS + allowed_ns));
@@ -60,9 +60,9 @@ fn a_timeout_that_began_after_a_stall_is_not_extended() {
 fn a_connection_is_read_before_it_times_out_unless_it_is_a_slow_reader() {
     for state in [State::Greeted, State::Open, State::Paused] {
         let (mut dispatcher, allowed_ns) = dispatcher_with(state);
-        dispatcher.connections[SLOT].socket = true;
+        dispatcher.connections[HANDLE].socket = true;
         assert_eq!(is_open_at(&mut dispatcher, allowed_ns), state != State::Paused);
-        dispatcher.connections[SLOT].socket = false;
+        dispatcher.connections[HANDLE].socket = false;
         assert!(!is_open_at(&mut dispatcher, allowed_ns + UNREAD_NS));
     }
 }
@@ -72,10 +72,10 @@ fn a_stall_leaves_a_closing_connection_its_time_to_read() {
     let (mut dispatcher, _) = dispatcher_with(State::Open);
     dispatcher.drain(0);
     dispatcher.end_turn(0);
-    dispatcher.wrote(SLOT, 0, true, 0);
+    dispatcher.wrote(HANDLE, 0, true, 0);
     dispatcher.discount_stall(STALL_NS, STALL_NS);
     for (after_ns, is_closed) in [(0, false), (ns(DRAIN_TIMEOUT_MS), true)] {
         dispatcher.end_turn(STALL_NS + after_ns);
-        assert_eq!(dispatcher.connections[SLOT].state == State::Closed, is_closed);
+        assert_eq!(dispatcher.connections[HANDLE].state == State::Closed, is_closed);
     }
 }

@@ -21,7 +21,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
     pub fn connections_by_secret(&self) -> Usage<'_> {
         let named = self.secrets.iter().filter(|secret| !secret.name.is_empty());
         let mut usage: Usage = named.map(|secret| (secret.name.as_str(), 0)).collect();
-        for name in self.clients.values().filter_map(|&slot| self.connections[slot].secret_name()) {
+        for name in self.clients.values().filter_map(|&handle| self.connections[handle].secret_name()) {
             usage.entry(name).and_modify(|count| *count += 1);
         }
         usage
@@ -40,7 +40,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             "held_keys" => {
                 let step = step_for(self.table().tickets.len());
                 self.count(
-                    self.table().tickets.sample(step).map(|it| (it.client, &it.keys, step * it.keys.slots().len())),
+                    self.table().tickets.sample(step).map(|it| (it.client, &it.keys, step * it.keys.cells().len())),
                 )
             }
             "waiters" => self.count_waiters(|_| true),
@@ -62,7 +62,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
         let (number, queue) = table.queues.iter().max_by_key(|(_, queue)| queue.len())?;
         if queue.detached > 0 {
             // A queue lists only its attached waiters.
-            return Some(self.count_waiters(|keys| keys.slots().iter().any(|&slot| table.keys[slot].queue == number)));
+            return Some(self.count_waiters(|keys| keys.cells().iter().any(|&cell| table.keys[cell].queue == number)));
         }
         let step = step_for(queue.len());
         let waiters = queue.attached_after(0).step_by(step).map(|waiter| &table.waiters[waiter]);
@@ -75,7 +75,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
         let mut usage = Usage::new();
         for (client, keys, weight) in items {
             let by_prefix = || {
-                let key = self.table().keys.bytes(keys.slots()[0]);
+                let key = self.table().keys.bytes(keys.cells()[0]);
                 let prefixes = self.secrets.iter().filter_map(|it| Some((it.prefix.as_ref()?, it.name.as_str())));
                 let matching = prefixes.filter(|(prefix, _)| !prefix.is_empty() && key.starts_with(prefix));
                 matching.min_by_key(|&(prefix, name)| (Reverse(prefix.len()), name)).map(|(_, name)| name)

@@ -169,11 +169,11 @@ impl Server {
     /// Connect as a client, and ask for exclusive, shared and several keys. Later visitors must wait.
     pub fn visit(&mut self, client: u8) {
         let frame = |op, parts: &[&[u8]]| [&[op, 0, parts.concat().len() as u8], &parts.concat()[..]].concat();
-        let slot = self.node.serving.open((), "peer".into(), "tcp", Default::default(), self.now);
+        let handle = self.node.serving.open((), "peer".into(), "tcp", Default::default(), self.now);
         let head = [&[PROTOCOL_VERSION][..], &[client; 8], &[1; 20]].concat();
-        let covered = [MAC_CONTEXT_CLIENT, self.node.serving.connections[slot].output().1, &head, b"label"].concat();
+        let covered = [MAC_CONTEXT_CLIENT, self.node.serving.connections[handle].output().1, &head, b"label"].concat();
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), &covered);
-        self.node.feed(slot, &frame(OP_HELLO, &[&head, mac.as_ref(), b"label"]), self.now);
+        self.node.feed(handle, &frame(OP_HELLO, &[&head, mac.as_ref(), b"label"]), self.now);
         let times = [600_000_u32, 60_000].map(u32::to_be_bytes).concat();
         let requests = [
             frame(OP_ACQUIRE, &[&[1; 8], &times, b"a"]),
@@ -184,7 +184,7 @@ impl Server {
             frame(OP_CANCEL, &[&[6; 8], &[5; 8], &[client]]),
             frame(OP_INSPECT, &[&[7; 8], b"readers"]),
         ];
-        self.node.feed(slot, &requests.concat(), self.now);
+        self.node.feed(handle, &requests.concat(), self.now);
         self.pass(100);
     }
 

@@ -152,7 +152,7 @@ pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
 }
 
 fn keys(table: &Table, names: &Names) -> Vec<Vec<u8>> {
-    names.slots().iter().map(|&slot| table.keys.bytes(slot).into()).collect()
+    names.cells().iter().map(|&cell| table.keys.bytes(cell).into()).collect()
 }
 
 fn name_and_peer<S>(connection: Option<&Connection<S>>) -> (String, String) {

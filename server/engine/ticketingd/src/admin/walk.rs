@@ -76,12 +76,12 @@ impl<T: prost::Message> Walk<T> {
             return self
                 .describe(|(joined, at)| table.waiters.get(at).filter(|it| it.joined == joined).map(|_| describe(at)));
         };
-        let slot = table.keys.find(&self.key);
-        let queue = table.keys.get(slot).and_then(|slot| table.queues.get(slot.queue));
+        let cell = table.keys.find(&self.key);
+        let queue = table.keys.get(cell).and_then(|cell| table.queues.get(cell.queue));
         // A queue doesn't list its detached waiters, so only a scan finds them.
         let next = if self.key.is_empty() || queue.is_some_and(|queue| queue.detached > 0) {
             scan(&table.waiters, cursor, |number, waiter| {
-                if self.key.is_empty() || waiter.keys.slots().contains(&slot) {
+                if self.key.is_empty() || waiter.keys.cells().contains(&cell) {
                     self.offer((waiter.joined, number));
                 }
             })
@@ -140,8 +140,8 @@ mod tests {
     use super::*;
 
     fn hold(table: &mut Table, key: u64) -> u64 {
-        let slot = table.keys.find_or_add(&key.to_be_bytes());
-        table.hold(Names::One(slot), 1, key, 1000, 0)
+        let cell = table.keys.find_or_add(&key.to_be_bytes());
+        table.hold(Names::One(cell), 1, key, 1000, 0)
     }
 
     #[test]

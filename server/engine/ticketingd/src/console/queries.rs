@@ -164,8 +164,8 @@ fn one_key(host: &Host<impl Backend>, key: &[u8], (queue, after): Page<Waiter>, 
 
 fn row(host: &Host<impl Backend>, key: &[u8]) -> Object {
     let (table, now) = (host.core.view().table(), host.core.view().mode.table_time(host.now));
-    let slot = table.keys.find(key);
-    let ((holder_count, mut holders), queue) = (table.holders_of(slot, 0), queue_of(table, slot));
+    let cell = table.keys.find(key);
+    let ((holder_count, mut holders), queue) = (table.holders_of(cell, 0), queue_of(table, cell));
     let oldest = holders.next();
     let limit = oldest.map(|number| table.holders_with(number).map_or(1, |holders| holders.limit().into()));
     let first = queue.and_then(|queue| table.waiters.get(queue.first()));

@@ -25,14 +25,14 @@ pub struct Search {
     pub passed: u64,
     /// The first keys so far, and one more, which shows that another page follows.
     first: BinaryHeap<Ranked>,
-    /// The slot at which the scan goes on.
+    /// The cell at which the scan goes on.
     cursor: u32,
-    /// The last token and join number that were looked at in that slot. One key can take many steps.
+    /// The last token and join number that were looked at in that cell. One key can take many steps.
     seen: (u64, u64),
 }
 
-pub fn queue_of(table: &Table, slot: u32) -> Option<&Queue> {
-    table.queues.get(table.keys.get(slot)?.queue)
+pub fn queue_of(table: &Table, cell: u32) -> Option<&Queue> {
+    table.queues.get(table.keys.get(cell)?.queue)
 }
 
 impl Search {
@@ -43,16 +43,16 @@ impl Search {
     /// Look at a few more keys. Return whether the scan is finished.
     pub fn step(&mut self, table: &Table) -> bool {
         let (begin, mut looks) = (self.cursor, 0);
-        for (slot, key) in table.keys.iter_from(begin) {
-            if slot != self.cursor {
-                (self.cursor, self.seen) = (slot, (0, 0));
+        for (cell, key) in table.keys.iter_from(begin) {
+            if cell != self.cursor {
+                (self.cursor, self.seen) = (cell, (0, 0));
             }
-            if slot - begin >= LOOKS_PER_STEP {
+            if cell - begin >= LOOKS_PER_STEP {
                 return false;
             }
             let has_text = self.text.is_empty() || key.windows(self.text.len()).any(|part| part == self.text);
-            match if has_text { Some(true) } else { self.has_client(table, slot, &mut looks) } {
-                Some(true) => self.offer(key, queue_of(table, slot).map_or(0, Queue::len)),
+            match if has_text { Some(true) } else { self.has_client(table, cell, &mut looks) } {
+                Some(true) => self.offer(key, queue_of(table, cell).map_or(0, Queue::len)),
                 Some(false) => {}
                 None => return false,
             }
@@ -61,13 +61,13 @@ impl Search {
     }
 
     /// Whether one of the clients holds or waits for a key. None if this step has no looks left to find out.
-    fn has_client(&mut self, table: &Table, slot: u32, looks: &mut u32) -> Option<bool> {
+    fn has_client(&mut self, table: &Table, cell: u32, looks: &mut u32) -> Option<bool> {
         if self.clients.is_empty() {
             return Some(false);
         }
         let (token, joined) = self.seen;
-        let holders = table.holders_of(slot, token).1.map(|number| &table.tickets[number]);
-        let queue = queue_of(table, slot).into_iter().flat_map(|queue| queue.attached_after(joined));
+        let holders = table.holders_of(cell, token).1.map(|number| &table.tickets[number]);
+        let queue = queue_of(table, cell).into_iter().flat_map(|queue| queue.attached_after(joined));
         let waiters = queue.map(|number| &table.waiters[number]);
         let all = holders.map(|it| (it.client, it.token, 0)).chain(waiters.map(|it| (it.client, 0, it.joined)));
         for (client, token, joined) in all {
@@ -130,8 +130,8 @@ mod tests {
     fn many_keys_take_several_steps_and_the_memory_of_one_page() {
         let (mut table, key) = (Table::new(0, Limits([0; 9])), |number: u64| format!("{number:05}").into_bytes());
         for number in (0..MANY).rev() {
-            let slot = table.keys.find_or_add(&key(number));
-            table.hold(Names::One(slot), 1, number, 1000, 0);
+            let cell = table.keys.find_or_add(&key(number));
+            table.hold(Names::One(cell), 1, number, 1000, 0);
         }
         let mut search = Search::new(Vec::new(), Some((0, key(9))));
         assert_eq!((finish(&mut search, &table), search.matching, search.passed), (3, MANY, 10));
@@ -142,9 +142,9 @@ mod tests {
     fn the_last_of_many_holders_is_found_in_a_later_step() {
         let mut table = Table::new(0, Limits([0; 9]));
         for (key, clients) in [(b"a", 1..MANY), (b"b", MANY..MANY + 1), (b"c", 0..1)] {
-            let slot = table.keys.find_or_add(key);
+            let cell = table.keys.find_or_add(key);
             for client in clients {
-                table.hold(Names::new(&[slot], HOLDER_LIMIT_SHARED), client, 1, 1000, 0);
+                table.hold(Names::new(&[cell], HOLDER_LIMIT_SHARED), client, 1, 1000, 0);
             }
         }
         let mut search = Search::new(b"no key".into(), None);

@@ -20,7 +20,7 @@ pub trait Core: Backend<Socket = Socket> {
     /// Whether requests wait in a queue that has a work budget of its own.
     const QUEUES_REQUESTS: bool = false;
 
-    fn feed(&mut self, slot: u32, data: &[u8], now: u64);
+    fn feed(&mut self, handle: u32, data: &[u8], now: u64);
 
     /// Return when the next turn is due, or `NEVER`. After an error, nothing more may be sent to clients.
     fn end_turn(&mut self, now: u64) -> Result<u64, Failure>;
@@ -62,8 +62,8 @@ pub trait Core: Backend<Socket = Socket> {
 }
 
 impl Core for InMemory {
-    fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
-        Dispatcher::feed(self, slot, data, now);
+    fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
+        Dispatcher::feed(self, handle, data, now);
     }
 
     fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {

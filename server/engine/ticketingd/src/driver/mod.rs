@@ -231,8 +231,8 @@ impl<C: Core> Server<C> {
     pub fn close(&mut self) {
         self.listeners.clear();
         let dispatcher = self.core.dispatcher();
-        for slot in dispatcher.connections.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
-            dispatcher.remove(slot);
+        for handle in dispatcher.connections.iter().map(|(handle, _)| handle).collect::<Vec<_>>() {
+            dispatcher.remove(handle);
         }
         self.core.close();
     }
@@ -276,8 +276,8 @@ impl<C: Core> Server<C> {
             true => self.queues.unpark(self.core.dispatcher()),
             false => self.pace.measured(bytes, clock_ns() - now),
         }
-        while let Some(slot) = self.core.dispatcher().next_with_news() {
-            self.write(slot, now);
+        while let Some(handle) = self.core.dispatcher().next_with_news() {
+            self.write(handle, now);
         }
         self.limit_memory(now);
         self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &mut self.core, now));
@@ -293,8 +293,8 @@ impl<C: Core> Server<C> {
 
     fn limit_memory(&mut self, now: u64) {
         if self.core.dispatcher().buffers_may_be_full() {
-            for slot in self.core.dispatcher().limit_buffers(Socket::buffered_bytes, now) {
-                self.core.dispatcher().connections[slot].socket.abandon();
+            for handle in self.core.dispatcher().limit_buffers(Socket::buffered_bytes, now) {
+                self.core.dispatcher().connections[handle].socket.abandon();
                 self.due_ns = now;
             }
         }
@@ -307,11 +307,11 @@ impl<C: Core> Server<C> {
         let mut has_updates = false;
         for event in &self.events {
             match event.token().into() {
-                Source::Client(slot) if self.core.dispatcher().connections.get(slot).is_some() => {
-                    if self.core.dispatcher().connections[slot].socket.on_event(event) {
-                        self.core.dispatcher().announce(slot);
+                Source::Client(handle) if self.core.dispatcher().connections.get(handle).is_some() => {
+                    if self.core.dispatcher().connections[handle].socket.on_event(event) {
+                        self.core.dispatcher().announce(handle);
                     }
-                    self.queues.offer(self.core.dispatcher(), slot);
+                    self.queues.offer(self.core.dispatcher(), handle);
                 }
                 Source::Client(_) => {}
                 Source::Visitor(number) => self.web.on_event(number, event),
@@ -349,8 +349,8 @@ impl<C: Core> Server<C> {
     fn read_clients(&mut self, share_bytes: usize, now: u64) -> usize {
         let (room, mut total) = (share_bytes.clamp(SMALL_READ_BYTES, self.pace.part_bytes), 0);
         for _ in 0..self.queues.clients.len() {
-            let Some(slot) = self.queues.clients.pop_front() else { break };
-            total += self.read(slot, room, now);
+            let Some(handle) = self.queues.clients.pop_front() else { break };
+            total += self.read(handle, room, now);
             if total >= TURN_BYTES {
                 break;
             }
@@ -360,16 +360,16 @@ impl<C: Core> Server<C> {
 
     fn read_handshakes(&mut self, now: u64) {
         for _ in 0..self.queues.handshakes.len() {
-            let Some(slot) = self.queues.handshakes.pop_front() else { break };
-            self.read(slot, SMALL_READ_BYTES, now);
+            let Some(handle) = self.queues.handshakes.pop_front() else { break };
+            self.read(handle, SMALL_READ_BYTES, now);
             if clock_ns() > now + HANDSHAKES_NS {
                 break;
             }
         }
         // Each turn has at least one signature, so that slow handshakes can't keep new ones out.
-        while let Some((_, slot)) = self.queues.unsigned.pop_last() {
-            self.core.dispatcher().connections[slot].socket.is_queued = true;
-            self.read(slot, SMALL_READ_BYTES, now);
+        while let Some((_, handle)) = self.queues.unsigned.pop_last() {
+            self.core.dispatcher().connections[handle].socket.is_queued = true;
+            self.read(handle, SMALL_READ_BYTES, now);
             if clock_ns() > now + HANDSHAKES_NS {
                 break;
             }
@@ -377,17 +377,17 @@ impl<C: Core> Server<C> {
     }
 
     /// Pass up to `room` bytes from a queued connection to the dispatcher, and return their number.
-    fn read(&mut self, slot: u32, room: usize, now: u64) -> usize {
+    fn read(&mut self, handle: u32, room: usize, now: u64) -> usize {
         // The connection may have been closed or paused since it joined the queue.
-        if !self.core.dispatcher().connections.get(slot).is_some_and(|connection| connection.socket.is_queued) {
+        if !self.core.dispatcher().connections.get(handle).is_some_and(|connection| connection.socket.is_queued) {
             return 0;
         }
-        let room = room.min(self.core.dispatcher().part_bytes(slot));
+        let room = room.min(self.core.dispatcher().part_bytes(handle));
         if room == 0 {
-            self.queues.parked.push(slot);
+            self.queues.parked.push(handle);
             return 0;
         }
-        let connection = &mut self.core.dispatcher().connections[slot];
+        let connection = &mut self.core.dispatcher().connections[handle];
         connection.socket.is_queued = false;
         if connection.state == State::Paused {
             return 0;
@@ -399,37 +399,37 @@ impl<C: Core> Server<C> {
         let is_unfinished = has_ended && is_securing && socket.has_spoken();
         let bytes = *result.as_ref().unwrap_or(&0);
         if was_securing && !is_securing {
-            self.core.dispatcher().await_hello(slot, now);
+            self.core.dispatcher().await_hello(handle, now);
         }
         if bytes > 0 {
-            self.core.feed(slot, &self.buffer[..bytes], now);
+            self.core.feed(handle, &self.buffer[..bytes], now);
         }
         match result {
-            Err(error) => self.core.dispatcher().tls_failed(slot, &explain(&error), now),
-            Ok(_) if is_unfinished => self.core.dispatcher().tls_failed(slot, "the handshake was not finished", now),
-            Ok(_) if has_ended => self.core.dispatcher().eof(slot, now),
-            Ok(_) if wants_write => self.core.dispatcher().announce(slot),
+            Err(error) => self.core.dispatcher().tls_failed(handle, &explain(&error), now),
+            Ok(_) if is_unfinished => self.core.dispatcher().tls_failed(handle, "the handshake was not finished", now),
+            Ok(_) if has_ended => self.core.dispatcher().eof(handle, now),
+            Ok(_) if wants_write => self.core.dispatcher().announce(handle),
             Ok(_) => {}
         }
-        self.queues.offer(self.core.dispatcher(), slot);
+        self.queues.offer(self.core.dispatcher(), handle);
         bytes
     }
 
-    fn write(&mut self, slot: u32, now: u64) {
-        let (socket, output) = self.core.dispatcher().connections[slot].output();
+    fn write(&mut self, handle: u32, now: u64) {
+        let (socket, output) = self.core.dispatcher().connections[handle].output();
         let (bytes, is_full) = socket.write(output);
-        socket.await_room(self.poll.registry(), Source::Client(slot).into(), is_full);
-        self.core.dispatcher().wrote(slot, bytes, is_full, now);
-        let connection = &mut self.core.dispatcher().connections[slot];
+        socket.await_room(self.poll.registry(), Source::Client(handle).into(), is_full);
+        self.core.dispatcher().wrote(handle, bytes, is_full, now);
+        let connection = &mut self.core.dispatcher().connections[handle];
         let has_said_all = matches!(connection.state, State::Lingering { .. }) && !is_full;
         if has_said_all {
             connection.socket.end_writing();
         }
         if connection.state == State::Closed || (has_said_all && connection.socket.has_ended) {
-            self.queues.unsigned.remove(&(connection.number, slot));
-            self.core.dispatcher().remove(slot);
+            self.queues.unsigned.remove(&(connection.number, handle));
+            self.core.dispatcher().remove(handle);
         } else {
-            self.queues.offer(self.core.dispatcher(), slot);
+            self.queues.offer(self.core.dispatcher(), handle);
         }
     }
 
@@ -459,13 +459,13 @@ impl<C: Core> Server<C> {
             Some(configs) => ("tls", Some(configs.clone())),
             None => ("tcp", None),
         };
-        let slot = self.core.dispatcher().open(
+        let handle = self.core.dispatcher().open(
             Socket::new(accepted.stream, tls),
             accepted.peer,
             transport,
             system::random(),
             now,
         );
-        self.core.dispatcher().connections[slot].socket.register(self.poll.registry(), Source::Client(slot).into());
+        self.core.dispatcher().connections[handle].socket.register(self.poll.registry(), Source::Client(handle).into());
     }
 }

@@ -425,8 +425,8 @@ impl Core for NodeDriver {
         }
     }
 
-    fn feed(&mut self, slot: u32, data: &[u8], now: u64) {
-        self.node.feed(slot, data, now);
+    fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
+        self.node.feed(handle, data, now);
     }
 
     fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {

@@ -11,7 +11,7 @@ use super::socket::Socket;
 pub struct Queues {
     pub clients: VecDeque<u32>,
     pub handshakes: VecDeque<u32>,
-    /// The numbers and slots of the TLS connections that wait for a signature. They come after the other
+    /// The numbers and handles of the TLS connections that wait for a signature. They come after the other
     /// handshakes, so that no signature goes to waste. The newest is first, because in a crowd the oldest
     /// are about to give up.
     pub unsigned: BTreeSet<(u64, u32)>,
@@ -21,29 +21,29 @@ pub struct Queues {
 
 impl Queues {
     /// Add a connection if it should be read.
-    pub fn offer(&mut self, dispatcher: &mut Dispatcher<Socket, impl Mode>, slot: u32) {
-        let connection = &mut dispatcher.connections[slot];
+    pub fn offer(&mut self, dispatcher: &mut Dispatcher<Socket, impl Mode>, handle: u32) {
+        let connection = &mut dispatcher.connections[handle];
         if connection.socket.may_have_input() && !connection.socket.is_queued && connection.state != State::Paused {
             if connection.socket.awaits_signature() {
-                self.unsigned.insert((connection.number, slot));
+                self.unsigned.insert((connection.number, handle));
                 return;
             }
             connection.socket.is_queued = true;
-            if connection.is_in_handshake() { &mut self.handshakes } else { &mut self.clients }.push_back(slot);
+            if connection.is_in_handshake() { &mut self.handshakes } else { &mut self.clients }.push_back(handle);
         }
     }
 
     /// Offer the parked connections that may be read again.
     pub fn unpark(&mut self, dispatcher: &mut Dispatcher<Socket, impl Mode>) {
         let mut parked = std::mem::take(&mut self.parked);
-        parked.retain(|&slot| {
-            if dispatcher.connections.get(slot).is_none() {
+        parked.retain(|&handle| {
+            if dispatcher.connections.get(handle).is_none() {
                 return false;
             }
-            let must_wait = dispatcher.part_bytes(slot) == 0;
+            let must_wait = dispatcher.part_bytes(handle) == 0;
             if !must_wait {
-                dispatcher.connections[slot].socket.is_queued = false;
-                self.offer(dispatcher, slot);
+                dispatcher.connections[handle].socket.is_queued = false;
+                self.offer(dispatcher, handle);
             }
             must_wait
         });
