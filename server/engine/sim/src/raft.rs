@@ -103,7 +103,7 @@ impl PyRaft {
         node_id: u64,
         restored: As<Restored>,
         entropy: &Object,
-        now_ns: i64,
+        now_ns: u64,
         timing: As<Timing>,
         windows: As<Windows>,
     ) -> PyResult<Self> {
@@ -118,15 +118,15 @@ impl PyRaft {
         })?
     }
 
-    fn step(&mut self, message: As<Message>, now_ns: i64) -> PyResult<()> {
+    fn step(&mut self, message: As<Message>, now_ns: u64) -> PyResult<()> {
         guarded(|| self.0.step(&message.0, now_ns))
     }
 
-    fn tick(&mut self, now_ns: i64) -> PyResult<()> {
+    fn tick(&mut self, now_ns: u64) -> PyResult<()> {
         guarded(|| self.0.tick(now_ns))
     }
 
-    fn synced(&mut self, number: u64, now_ns: i64) -> PyResult<()> {
+    fn synced(&mut self, number: u64, now_ns: u64) -> PyResult<()> {
         guarded(|| self.0.synced(number, now_ns))
     }
 
@@ -142,7 +142,7 @@ impl PyRaft {
         guarded(|| self.0.reconnected(node))
     }
 
-    fn disk_full(&mut self, is_full: bool, now_ns: i64) -> PyResult<()> {
+    fn disk_full(&mut self, is_full: bool, now_ns: u64) -> PyResult<()> {
         guarded(|| self.0.disk_full(is_full, now_ns))
     }
 
@@ -150,15 +150,15 @@ impl PyRaft {
         self.0.set_leaving(is_leaving);
     }
 
-    fn found(&mut self, entry: As<Entry>, now_ns: i64) -> PyResult<bool> {
+    fn found(&mut self, entry: As<Entry>, now_ns: u64) -> PyResult<bool> {
         guarded(|| self.0.found(entry.0, now_ns))
     }
 
-    fn found_with(&mut self, snapshot: As<Snapshot>, now_ns: i64) -> PyResult<bool> {
+    fn found_with(&mut self, snapshot: As<Snapshot>, now_ns: u64) -> PyResult<bool> {
         guarded(|| self.0.found_with(snapshot.0, now_ns))
     }
 
-    fn take(&mut self, now_ns: i64) -> PyResult<As<Effects>> {
+    fn take(&mut self, now_ns: u64) -> PyResult<As<Effects>> {
         guarded(|| As(self.0.take(now_ns)))
     }
 
@@ -167,16 +167,16 @@ impl PyRaft {
     }
 
     #[pyo3(signature = (payload, now_ns, kind = BATCH))]
-    fn propose(&mut self, payload: &[u8], now_ns: i64, kind: u8) -> PyResult<Option<u64>> {
+    fn propose(&mut self, payload: &[u8], now_ns: u64, kind: u8) -> PyResult<Option<u64>> {
         guarded(|| self.0.propose(payload.into(), now_ns, kind))
     }
 
     #[pyo3(signature = (now_ns, target = None))]
-    fn transfer(&mut self, now_ns: i64, target: Option<u64>) -> PyResult<Option<u64>> {
+    fn transfer(&mut self, now_ns: u64, target: Option<u64>) -> PyResult<Option<u64>> {
         guarded(|| self.0.transfer(now_ns, target))
     }
 
-    fn join(&mut self, node: u64, slot: u8, now_ns: i64) -> PyResult<bool> {
+    fn join(&mut self, node: u64, slot: u8, now_ns: u64) -> PyResult<bool> {
         guarded(|| self.0.join(node, slot, now_ns))
     }
 
@@ -184,11 +184,11 @@ impl PyRaft {
         guarded(|| self.0.leave(node))
     }
 
-    fn cluster_time(&self, now_ns: i64) -> PyResult<u64> {
+    fn cluster_time(&self, now_ns: u64) -> PyResult<u64> {
         guarded(|| self.0.cluster_time(now_ns))
     }
 
-    fn named_leader(&self, now_ns: i64) -> PyResult<Option<u64>> {
+    fn named_leader(&self, now_ns: u64) -> PyResult<Option<u64>> {
         guarded(|| self.0.named_leader(now_ns))
     }
 }

@@ -1,7 +1,7 @@
 //! Finds out whether clients send their next request as soon as they have a reply. If they do, the leader
 //! waits a moment for those that it has just answered, so that they all share one entry.
 
-const WAIT_MAX_NS: i64 = 4_000_000;
+const WAIT_MAX_NS: u64 = 4_000_000;
 const WATCHED_MAX: usize = 8;
 const TRUST_MAX: u8 = 12;
 const TRUST_NEEDED: u8 = 8;
@@ -13,13 +13,13 @@ pub struct Callers {
     /// How many requests the queue should have once the answered clients are back.
     pub expected: usize,
     /// When the wait for them ends.
-    pub until_ns: i64,
+    pub until_ns: u64,
     trust: u8,
     /// A moving average of the time from proposing an entry to answering it.
-    commit_ns: i64,
+    commit_ns: u64,
     watched: Vec<u64>,
     /// The period in which the watched callers should come back.
-    watched_ns: (i64, i64),
+    watched_ns: (u64, u64),
 }
 
 impl Callers {
@@ -34,11 +34,11 @@ impl Callers {
         &mut self,
         numbers: &[u64],
         expected: usize,
-        took_ns: i64,
-        now_ns: i64,
-        heard_ns: impl Fn(u64) -> Option<i64>,
+        took_ns: u64,
+        now_ns: u64,
+        heard_ns: impl Fn(u64) -> Option<u64>,
     ) {
-        self.commit_ns += (took_ns - self.commit_ns).div_euclid(8);
+        self.commit_ns = (7 * self.commit_ns + took_ns) / 8;
         self.expected = expected;
         self.until_ns = now_ns + (self.commit_ns / 4 * 3).min(WAIT_MAX_NS);
         let (from_ns, until_ns) = self.watched_ns;

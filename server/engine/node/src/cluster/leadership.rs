@@ -41,7 +41,7 @@ impl<'a> Leadership<'a> {
     pub fn leader_at(&self, now: u64) -> LeaderInfo<'a> {
         let Leadership { raft, members, .. } = *self;
         // Raft may have seen a later time with a peer's message, and time must not go backwards.
-        let Some(leader) = raft.named_leader(raft.now_ns.max(now as i64)) else { return NOBODY };
+        let Some(leader) = raft.named_leader(raft.now_ns.max(now)) else { return NOBODY };
         let Some(slot) = raft.configuration().slot_of(leader) else { return NOBODY };
         let address = members.address_of(slot, leader);
         match members.hello_of(leader) {

@@ -148,14 +148,14 @@ impl Membership {
     /// Join the cluster that the node in slot 0 has created, if it includes this node and this node is free.
     pub(super) fn found(&mut self, raft: &mut Raft, message: Found, now: u64) {
         let Ok(founded) = decode_founding(message.entry.payload.bytes()) else { return };
-        if self.may_join(&founded) && raft.found(message.entry, now as i64) {
+        if self.may_join(&founded) && raft.found(message.entry, now) {
             (self.met, self.founded) = (founded.cluster_id, Some(Founded(None)));
         }
     }
 
     /// Like `found`, for a cluster that begins with a snapshot.
     pub(super) fn found_with(&mut self, raft: &mut Raft, snapshot: &Snapshot, file: File, now: u64) {
-        if self.may_join(&snapshot.configuration) && raft.found_with(snapshot.clone(), now as i64) {
+        if self.may_join(&snapshot.configuration) && raft.found_with(snapshot.clone(), now) {
             (self.met, self.founded) = (snapshot.configuration.cluster_id.clone(), Some(Founded(Some(file))));
         }
     }
@@ -211,7 +211,7 @@ impl Membership {
         let asked = self.hellos.iter().filter_map(|hello| Some(hello.extras.as_ref()?.restart_grace_ms));
         match asked.fold(self.settings.restart_grace_ms, u64::max) {
             0 => {
-                raft.found(founding_entry(&configuration, version), now as i64);
+                raft.found(founding_entry(&configuration, version), now);
                 self.founded = Some(Founded(None));
             }
             grace_ms => {
@@ -225,6 +225,6 @@ impl Membership {
 fn let_join(raft: &mut Raft, hello: &PeerHello, now: u64) {
     let is_ours = hello.cluster_id.is_empty() || hello.cluster_id == cluster_id(raft);
     if raft.is_leader() && is_ours && !raft.history.voters().contains(&hello.node_id) {
-        raft.join(hello.node_id, hello.slot, now as i64);
+        raft.join(hello.node_id, hello.slot, now);
     }
 }

@@ -109,7 +109,7 @@ impl<S> ClusterNode<S> {
             restored = Restored::default();
         }
         let windows = widened(settings.windows);
-        let raft = Raft::new(settings.node_id, restored, jitter, now as i64, settings.timing, windows)?;
+        let raft = Raft::new(settings.node_id, restored, jitter, now, settings.timing, windows)?;
         replica.check_start(&raft)?;
         let mut node = ClusterNode {
             members: Membership::new(settings.clone(), &raft, ids),
@@ -153,7 +153,7 @@ impl<S> ClusterNode<S> {
 
     /// Handle a message from an authenticated peer in the same cluster.
     pub fn step(&mut self, message: &Message, now: u64) {
-        self.raft.step(message, now as i64);
+        self.raft.step(message, now);
         if self.raft.is_reverted && matches!(message.body, Body::Reverted) && message.term == COPIED_TERM {
             self.stop = Some(StopFile::Copied.into());
         }
@@ -182,7 +182,7 @@ impl<S> ClusterNode<S> {
         }
         if !self.needs_snapshot(message) {
             if message.term != FOUNDING_TERM {
-                self.raft.step(message, now as i64);
+                self.raft.step(message, now);
             }
             return;
         }
@@ -199,7 +199,7 @@ impl<S> ClusterNode<S> {
             return self.see_founding();
         }
         let applied = self.raft.applied;
-        self.raft.step(message, now as i64);
+        self.raft.step(message, now);
         if self.raft.applied != applied {
             self.install(replica, file);
         }
@@ -238,7 +238,7 @@ impl<S> ClusterNode<S> {
     /// Start transferring leadership, by default to the most up-to-date voter. Return whether it started.
     pub fn transfer(&mut self, slot: Option<u8>, now: u64) -> bool {
         let target = slot.map(|slot| self.raft.configuration().holder(slot));
-        target != Some(None) && self.raft.transfer(now as i64, target.flatten()).is_some()
+        target != Some(None) && self.raft.transfer(now, target.flatten()).is_some()
     }
 
     // State
@@ -277,7 +277,7 @@ impl<S> ClusterNode<S> {
     /// Return the time by which this node's leases end. It runs only on the leader.
     pub fn cluster_time(&self, now: u64) -> u64 {
         if self.raft.is_leader() {
-            self.raft.cluster_time(now as i64)
+            self.raft.cluster_time(now)
         } else {
             self.replica().stamp
         }
@@ -306,14 +306,14 @@ impl<S> ClusterNode<S> {
         self.raft.evict(self.replica().index, self.settings.policy.cached_bytes);
         self.raft.set_leaving(self.serving.is_draining && !self.settings.is_durable_alone);
         self.see_room(now);
-        self.raft.tick(now as i64);
+        self.raft.tick(now);
         self.serving.run_timers(now);
         self.update_leader(now);
         let term = if self.raft.is_leader() { self.raft.term } else { 0 };
         if std::mem::replace(&mut self.leading_term, term) != term {
             self.proposals = Proposals::default();
             if term > 0 {
-                self.begin_term(now.max(self.raft.now_ns as u64));
+                self.begin_term(now.max(self.raft.now_ns));
             }
         }
         let mut outgoing = self.members.founding_messages(&mut self.raft, now);
@@ -325,7 +325,7 @@ impl<S> ClusterNode<S> {
             }
         }
         self.serving.mode.is_handing_over = self.raft.transfer_target().is_some();
-        let effects = self.raft.take(now as i64);
+        let effects = self.raft.take(now);
         self.backlog.add(effects.committed);
         let is_paused = self.is_paused();
         if let Some(save) = effects.save.as_ref().filter(|save| !save.entries.is_empty()) {
@@ -398,7 +398,7 @@ impl<S> ClusterNode<S> {
         }
         // If Raft accepts no entry now, a sync or a message will change that, and cause a turn.
         let tick_ns = if raft.may_propose() { self.tick_at(now) } else { NEVER };
-        let raft_ns = raft.wake_ns().map_or(NEVER, |wake_ns| wake_ns as u64);
+        let raft_ns = raft.wake_ns().unwrap_or(NEVER);
         let pause_ns = if self.is_paused() { self.snapshots.room.until_ns } else { NEVER };
         let retry_ns = if self.snapshots.is_under_way() { NEVER } else { self.snapshots.retry_ns };
         self.proposals.wake_ns(raft, &self.callers, queue).min(tick_ns).min(raft_ns).min(pause_ns).min(retry_ns)
@@ -420,7 +420,7 @@ impl<S> ClusterNode<S> {
             limits: self.serving.limits,
             token_floor: (self.wall_ms)().saturating_mul(TOKENS_PER_MS),
         };
-        self.raft.propose(noop.encode(), now as i64, NOOP);
+        self.raft.propose(noop.encode(), now, NOOP);
         self.members.elected(&mut self.raft, now);
     }
 
@@ -472,8 +472,8 @@ impl<S> ClusterNode<S> {
         if !answered.is_empty() {
             let requests: usize = proposed.runs.iter().map(|run| run.requests).sum();
             let expected = serving.mode.queue.requests + requests.max(answered.len());
-            let took_ns = (self.raft.cluster_time(now_ns) - entry.stamp) as i64;
-            let heard_ns = |number| Some(serving.connections[serving.handle_of(number)?].heard_ns as i64);
+            let took_ns = self.raft.cluster_time(now_ns) - entry.stamp;
+            let heard_ns = |number| Some(serving.connections[serving.handle_of(number)?].heard_ns);
             self.callers.answered(answered, expected, took_ns, now_ns, heard_ns);
         }
         Ok(())
@@ -499,7 +499,7 @@ impl<S> ClusterNode<S> {
     }
 
     fn event(&mut self, level: Level, name: &'static str, text: &str, fields: Fields) {
-        self.serving.log.limited(self.raft.now_ns as u64, level, name, text, || fields);
+        self.serving.log.limited(self.raft.now_ns, level, name, text, || fields);
     }
 }
 

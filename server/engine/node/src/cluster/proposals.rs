@@ -76,7 +76,7 @@ impl Proposals {
     /// Return when queued requests stop waiting for other callers, or `NEVER`.
     pub fn wake_ns(&self, raft: &Raft, callers: &Callers, queue: &TurnQueue) -> u64 {
         if queue.size > 0 && self.in_flight.is_empty() && callers.until_ns > raft.now_ns {
-            return callers.until_ns as u64;
+            return callers.until_ns;
         }
         NEVER
     }
@@ -85,7 +85,7 @@ impl Proposals {
     pub fn propose(&mut self, raft: &mut Raft, callers: &Callers, queue: &mut TurnQueue, table: &Table, now: u64) {
         while self.is_due(raft, callers, queue) {
             let (runs, work) = queue.take(table);
-            let has_deadlines = table.wake_at() <= raft.cluster_time(now as i64);
+            let has_deadlines = table.wake_at() <= raft.cluster_time(now);
             self.put(raft, runs, work + WORK_PER_TURN * usize::from(has_deadlines), now);
         }
     }
@@ -95,7 +95,7 @@ impl Proposals {
         if wake_at == NEVER || (!self.in_flight.is_empty() && raft.log.last_stamp() >= wake_at) {
             return NEVER;
         }
-        let mut due_ns = now + wake_at.saturating_sub(raft.cluster_time(now as i64));
+        let mut due_ns = now + wake_at.saturating_sub(raft.cluster_time(now));
         if self.in_flight.is_empty() {
             // An idle log gets an entry every second, so that a restart prolongs no lease by much.
             due_ns = due_ns.min(self.applied_ns + SECOND);
@@ -110,7 +110,7 @@ impl Proposals {
 
     /// Return and forget the entry at `index`, or return None if another node proposed it.
     pub fn take(&mut self, raft: &Raft, index: u64) -> Option<Proposed> {
-        self.applied_ns = raft.now_ns as u64;
+        self.applied_ns = raft.now_ns;
         let proposed = (self.in_flight.front()?.index == index).then(|| self.in_flight.pop_front())??;
         self.work -= proposed.work;
         Some(proposed)
@@ -124,7 +124,7 @@ impl Proposals {
     }
 
     fn put(&mut self, raft: &mut Raft, runs: Vec<TurnRun>, work: usize, now: u64) {
-        let index = raft.propose(encode(&runs), now as i64, BATCH).expect("a Raft core that is ready for an entry");
+        let index = raft.propose(encode(&runs), now, BATCH).expect("a Raft core that is ready for an entry");
         self.in_flight.push_back(Proposed { runs, index, work });
         self.work += work;
     }

@@ -83,7 +83,7 @@ impl ClusterStatus {
             commit: raft.commit,
             applied: replica.index,
             pending: node.pending(),
-            cluster_time_ns: node.cluster_time(raft.now_ns as u64),
+            cluster_time_ns: node.cluster_time(raft.now_ns),
             checksum: replica.checksum,
             snapshot_index: raft.snapshot_index(),
             members: members(node),
@@ -123,7 +123,7 @@ fn member<S>(node: &ClusterNode<S>, slot: u8, node_id: u64, kind: Kind) -> Membe
         kind,
         is_up: is_self || hello.is_some(),
         lag: matched.map(|matched| raft.log.last_index().saturating_sub(matched)),
-        heard_ns_ago: peer.filter(|peer| peer.answered).map(|peer| (raft.now_ns - peer.heard_ns).max(0) as u64),
+        heard_ns_ago: peer.filter(|peer| peer.answered).map(|peer| raft.now_ns - peer.heard_ns),
         table_version,
         blocks_upgrade: used < own && table_version.is_none_or(|version| version <= used),
     }

@@ -57,7 +57,7 @@ impl Versions {
         self.transfer_at_ns = match self.transfer_at_ns {
             _ if members.table_version(raft) <= term_version => None,
             None => Some(now + SETTLE_NS),
-            Some(at_ns) if now >= at_ns && raft.transfer(now as i64, None).is_some() => Some(now + AGAIN_NS),
+            Some(at_ns) if now >= at_ns && raft.transfer(now, None).is_some() => Some(now + AGAIN_NS),
             unchanged => unchanged,
         };
     }

@@ -9,7 +9,7 @@ use super::state::{NodeState, Role};
 /// can't disrupt the cluster with a new term.
 pub struct Candidate {
     pub is_pre: bool,
-    begun_ns: i64,
+    begun_ns: u64,
     pre_votes: BTreeSet<u64>,
     /// The nodes that voted for this node in its current term, if it stands in that term. They still count during
     /// the next pre-vote, because a slow disk can delay a vote beyond the timeout.

@@ -35,7 +35,7 @@ pub struct Raft {
     state: State,
     /// The peers from this node's last term as the leader, if that has ended.
     former_peers: Vec<Progress>,
-    started_ns: i64,
+    started_ns: u64,
     was_elected: bool,
 }
 
@@ -53,7 +53,7 @@ impl Raft {
         node_id: u64,
         restored: Restored,
         entropy: Entropy,
-        now_ns: i64,
+        now_ns: u64,
         timing: Timing,
         windows: Windows,
     ) -> Result<Self, String> {
@@ -97,7 +97,7 @@ impl Raft {
 
     // Input
 
-    pub fn step(&mut self, message: &Message, now_ns: i64) {
+    pub fn step(&mut self, message: &Message, now_ns: u64) {
         self.see(now_ns);
         if message.to != self.node_id || self.is_reverted {
             return;
@@ -152,7 +152,7 @@ impl Raft {
         }
     }
 
-    pub fn tick(&mut self, now_ns: i64) {
+    pub fn tick(&mut self, now_ns: u64) {
         self.see(now_ns);
         let role = match &mut self.state {
             State::Follower(follower) => follower.tick(&mut self.node),
@@ -162,7 +162,7 @@ impl Raft {
         self.change(role, false);
     }
 
-    pub fn synced(&mut self, number: u64, now_ns: i64) {
+    pub fn synced(&mut self, number: u64, now_ns: u64) {
         self.see(now_ns);
         self.node.timer.sync_ns = self.saves.waited_ns(self.now_ns);
         self.node.saves.synced(number);
@@ -195,7 +195,7 @@ impl Raft {
         self.as_leader_do(|leader, node| leader.reconnected(node, peer));
     }
 
-    pub fn disk_full(&mut self, is_full: bool, now_ns: i64) {
+    pub fn disk_full(&mut self, is_full: bool, now_ns: u64) {
         self.see(now_ns);
         self.node.is_full = is_full;
         if is_full && self.role() != Role::Follower && !self.is_alone() {
@@ -214,15 +214,15 @@ impl Raft {
     }
 
     /// Append a new cluster's first entry. Return false if this node already has state.
-    pub fn found(&mut self, entry: Entry, now_ns: i64) -> bool {
+    pub fn found(&mut self, entry: Entry, now_ns: u64) -> bool {
         self.found_by(entry.term, now_ns, |node| node.append(entry))
     }
 
-    pub fn found_with(&mut self, snapshot: Snapshot, now_ns: i64) -> bool {
+    pub fn found_with(&mut self, snapshot: Snapshot, now_ns: u64) -> bool {
         self.found_by(snapshot.term, now_ns, |node| node.restore(snapshot))
     }
 
-    fn found_by(&mut self, term: u64, now_ns: i64, begin_log: impl FnOnce(&mut NodeState)) -> bool {
+    fn found_by(&mut self, term: u64, now_ns: u64, begin_log: impl FnOnce(&mut NodeState)) -> bool {
         self.see(now_ns);
         if !self.is_empty() {
             return false;
@@ -233,7 +233,7 @@ impl Raft {
         true
     }
 
-    pub fn take(&mut self, now_ns: i64) -> Effects {
+    pub fn take(&mut self, now_ns: u64) -> Effects {
         self.see(now_ns);
         // Applying an entry answers clients, which a leader that may have been replaced must not do.
         let may_apply = !self.is_leader() || self.is_confirmed();
@@ -251,14 +251,14 @@ impl Raft {
         self.node.log.evict(applied.min(self.node.applied).min(self.node.stable_index()), kept_bytes);
     }
 
-    fn see(&mut self, now_ns: i64) {
-        if now_ns - self.now_ns >= self.timing.stall_ns {
+    fn see(&mut self, now_ns: u64) {
+        if now_ns.saturating_sub(self.now_ns) >= self.timing.stall_ns {
             self.node.timer.stalled();
         }
         self.advance_clock(now_ns);
     }
 
-    fn advance_clock(&mut self, now_ns: i64) {
+    fn advance_clock(&mut self, now_ns: u64) {
         self.node.now_ns = self.now_ns.max(now_ns);
     }
 
@@ -281,23 +281,23 @@ impl Raft {
     }
 
     /// Return the stamp that a new entry would get, or that of the last entry if this node doesn't lead.
-    pub fn cluster_time(&self, now_ns: i64) -> u64 {
+    pub fn cluster_time(&self, now_ns: u64) -> u64 {
         self.as_leader().map_or(self.log.last_stamp(), |leader| leader.cluster_time(self, now_ns))
     }
 
     /// Append a command and return its index, or None if commands aren't being accepted.
-    pub fn propose(&mut self, payload: Vec<u8>, now_ns: i64, kind: u8) -> Option<u64> {
+    pub fn propose(&mut self, payload: Vec<u8>, now_ns: u64, kind: u8) -> Option<u64> {
         self.advance_clock(now_ns);
         assert!(kind == BATCH || kind == NOOP, "only the Raft core can propose entries of kind {kind}");
         self.as_leader_do(|leader, node| leader.propose(node, kind, payload))?
     }
 
-    pub fn transfer(&mut self, now_ns: i64, target: Option<u64>) -> Option<u64> {
+    pub fn transfer(&mut self, now_ns: u64, target: Option<u64>) -> Option<u64> {
         self.advance_clock(now_ns);
         self.as_leader_do(|leader, node| leader.transfer(node, target))?
     }
 
-    pub fn join(&mut self, learner: u64, slot: u8, now_ns: i64) -> bool {
+    pub fn join(&mut self, learner: u64, slot: u8, now_ns: u64) -> bool {
         self.advance_clock(now_ns);
         self.as_leader_do(|leader, node| leader.join(node, learner, slot)).unwrap_or(false)
     }
@@ -309,7 +309,7 @@ impl Raft {
     // Timers and leaders
 
     /// Return the deadline for the next call to `tick`, or None if no timer is running.
-    pub fn wake_ns(&self) -> Option<i64> {
+    pub fn wake_ns(&self) -> Option<u64> {
         match self.as_leader() {
             Some(leader) => leader.wake_ns(self),
             None if !self.is_voter() => None,
@@ -319,16 +319,16 @@ impl Raft {
     }
 
     /// Return the leader's node id, or None if no leader has been heard from recently.
-    pub fn named_leader(&self, now_ns: i64) -> Option<u64> {
+    pub fn named_leader(&self, now_ns: u64) -> Option<u64> {
         match self.as_leader() {
             Some(leader) => leader.is_confirmed(self, now_ns).then_some(self.node_id),
             None => self.leader.filter(|_| self.hears_leader(now_ns)),
         }
     }
 
-    fn hears_leader(&self, now_ns: i64) -> bool {
+    fn hears_leader(&self, now_ns: u64) -> bool {
         let heard_ns = self.as_leader().map_or(self.heard_ns, |leader| Some(leader.rounds.confirmed_sent_ns));
-        heard_ns.is_some_and(|heard_ns| now_ns - heard_ns < self.timing.refusal_ns)
+        heard_ns.is_some_and(|heard_ns| now_ns.saturating_sub(heard_ns) < self.timing.refusal_ns)
     }
 
     // Role transitions

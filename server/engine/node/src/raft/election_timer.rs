@@ -6,11 +6,11 @@ use crate::Entropy;
 const DOUBLINGS_MAX: u64 = 8;
 
 pub struct ElectionTimer {
-    pub deadline_ns: i64,
+    pub deadline_ns: u64,
     /// How many elections in a row this node has started without a leader being elected.
     pub attempts: u64,
     /// How long this node's last disk write took.
-    pub sync_ns: i64,
+    pub sync_ns: u64,
     made_way_term: Option<u64>,
     timing: Timing,
     entropy: Entropy,
@@ -19,7 +19,7 @@ pub struct ElectionTimer {
 }
 
 impl ElectionTimer {
-    pub fn new(timing: Timing, entropy: Entropy, now_ns: i64) -> Self {
+    pub fn new(timing: Timing, entropy: Entropy, now_ns: u64) -> Self {
         let mut timer = ElectionTimer {
             deadline_ns: 0,
             attempts: 0,
@@ -34,11 +34,11 @@ impl ElectionTimer {
         timer
     }
 
-    pub fn restart(&mut self, now_ns: i64) {
+    pub fn restart(&mut self, now_ns: u64) {
         self.deadline_ns = now_ns + self.timing.election_min_ns + self.draw(self.timing.election_span_ns);
     }
 
-    pub fn retry(&mut self, now_ns: i64) {
+    pub fn retry(&mut self, now_ns: u64) {
         let doublings = self.attempts.min(DOUBLINGS_MAX);
         let delay_ns = (self.timing.retry_min_ns + self.draw(self.timing.retry_span_ns)) << doublings;
         if delay_ns < self.timing.election_min_ns {
@@ -48,25 +48,25 @@ impl ElectionTimer {
         }
     }
 
-    pub fn postpone(&mut self, now_ns: i64, delay_ns: i64) {
+    pub fn postpone(&mut self, now_ns: u64, delay_ns: u64) {
         self.deadline_ns = self.deadline_ns.max(now_ns) + delay_ns;
     }
 
     /// Leave a node that got this one's pre-vote the time to sync. This happens once per term, so that a node that
     /// can't win delays the election only once.
-    pub fn make_way(&mut self, now_ns: i64, term: u64) {
+    pub fn make_way(&mut self, now_ns: u64, term: u64) {
         if self.made_way_term.replace(term) != Some(term) {
             let patience_ns = (2 * self.sync_ns).min(self.timing.patience_max_ns);
             self.deadline_ns = self.deadline_ns.max(now_ns + patience_ns);
         }
     }
 
-    pub fn heard(&mut self, now_ns: i64) {
+    pub fn heard(&mut self, now_ns: u64) {
         (self.attempts, self.was_stalled, self.has_postponed) = (0, false, false);
         self.restart(now_ns);
     }
 
-    pub fn leader_gone(&mut self, heard_ns: i64, is_first: bool) {
+    pub fn leader_gone(&mut self, heard_ns: u64, is_first: bool) {
         let span_ns = self.timing.gone_span_ns;
         // Clients try the first node first, so it gets a head start. Even that node waits a little, because the
         // others may have heard the leader later and still refuse to vote.
@@ -81,7 +81,7 @@ impl ElectionTimer {
     }
 
     /// Return whether to start an election now.
-    pub fn expire(&mut self, now_ns: i64, may_campaign: bool) -> bool {
+    pub fn expire(&mut self, now_ns: u64, may_campaign: bool) -> bool {
         if now_ns < self.deadline_ns {
             return false;
         }
@@ -99,7 +99,7 @@ impl ElectionTimer {
         is_due
     }
 
-    fn draw(&mut self, span_ns: i64) -> i64 {
-        ((self.entropy)() % span_ns.unsigned_abs()) as i64
+    fn draw(&mut self, span_ns: u64) -> u64 {
+        (self.entropy)() % span_ns
     }
 }

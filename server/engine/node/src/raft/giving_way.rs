@@ -14,13 +14,13 @@ pub struct Delivery {
     /// The last index of the latest entries or snapshot that the peer was sent.
     pub sent: u64,
     /// For how long the peer's replies have shown that nothing arrives.
-    pub missing_ns: i64,
+    pub missing_ns: u64,
     received: u64,
-    missing_from_ns: Option<i64>,
+    missing_from_ns: Option<u64>,
 }
 
 impl Delivery {
-    pub fn reported(&mut self, received: Option<u64>, now_ns: i64) {
+    pub fn reported(&mut self, received: Option<u64>, now_ns: u64) {
         match received.filter(|&received| received < self.sent) {
             None => self.missing_from_ns = None,
             Some(received) if self.missing_from_ns.is_none() || received > self.received => {
@@ -36,9 +36,9 @@ impl Delivery {
 /// Remembers for a while that this node has given way, so that others are elected first.
 pub struct Setbacks {
     /// When this node last gave way, and why.
-    pub last: Option<(i64, Cause)>,
+    pub last: Option<(u64, Cause)>,
     timing: Timing,
-    stay_out_ns: i64,
+    stay_out_ns: u64,
 }
 
 impl Setbacks {
@@ -46,28 +46,28 @@ impl Setbacks {
         Setbacks { last: None, timing, stay_out_ns: 0 }
     }
 
-    pub fn add(&mut self, cause: Cause, now_ns: i64) {
+    pub fn add(&mut self, cause: Cause, now_ns: u64) {
         let doubled_ns = (2 * self.stay_out_ns(now_ns)).min(self.timing.stay_out_max_ns);
         self.stay_out_ns = self.timing.stay_out_ns.max(doubled_ns);
         self.last = Some((now_ns, cause));
     }
 
-    pub fn stay_out_ns(&self, now_ns: i64) -> i64 {
+    pub fn stay_out_ns(&self, now_ns: u64) -> u64 {
         match self.last {
             Some((last_ns, _)) if now_ns - last_ns < self.timing.setback_ns => self.stay_out_ns,
             _ => 0,
         }
     }
 
-    pub fn stays_out(&self, heard_ns: Option<i64>, now_ns: i64) -> bool {
+    pub fn stays_out(&self, heard_ns: Option<u64>, now_ns: u64) -> bool {
         now_ns - heard_ns.unwrap_or(0).max(self.last_ns()) < self.stay_out_ns(now_ns)
     }
 
-    pub fn was_in_vain(&self, heard_ns: Option<i64>, now_ns: i64) -> bool {
+    pub fn was_in_vain(&self, heard_ns: Option<u64>, now_ns: u64) -> bool {
         self.stay_out_ns(now_ns) != 0 && heard_ns.unwrap_or(0) <= self.last_ns()
     }
 
-    fn last_ns(&self) -> i64 {
+    fn last_ns(&self) -> u64 {
         self.last.map_or(0, |(last_ns, _)| last_ns)
     }
 }

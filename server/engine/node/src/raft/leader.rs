@@ -19,7 +19,7 @@ const COMMITS_TIMED: usize = 8;
 #[derive(Clone, Copy)]
 pub struct Transfer {
     pub target: u64,
-    pub until_ns: i64,
+    pub until_ns: u64,
     /// Whether the target has been asked to start an election.
     pub is_sent: bool,
 }
@@ -32,11 +32,11 @@ pub(super) struct Leader {
     pub transfer_target: Option<Transfer>,
     elected_at: u64,
     base_stamp: u64,
-    elected_ns: i64,
+    elected_ns: u64,
     noop_index: u64,
     why_give_way: Option<Cause>,
-    timely_ns: i64,
-    commit_times_ns: VecDeque<i64>,
+    timely_ns: u64,
+    commit_times_ns: VecDeque<u64>,
     uncommitted_bytes: usize,
 }
 
@@ -145,7 +145,7 @@ impl Leader {
         }
     }
 
-    pub fn wake_ns(&self, node: &NodeState) -> Option<i64> {
+    pub fn wake_ns(&self, node: &NodeState) -> Option<u64> {
         let due_ns = self.rounds.begun_ns + node.timing.heartbeat_ns;
         (!self.peers.is_empty()).then(|| self.transfer_target.map_or(due_ns, |transfer| due_ns.min(transfer.until_ns)))
     }
@@ -177,11 +177,11 @@ impl Leader {
 
     /// Return whether this node is sure to be the only leader. See "A leader answers only with a majority behind
     /// it" in docs/internals/reasons.md.
-    pub fn is_confirmed(&self, node: &NodeState, now_ns: i64) -> bool {
+    pub fn is_confirmed(&self, node: &NodeState, now_ns: u64) -> bool {
         if node.is_alone() {
             return true;
         }
-        let is_recent = now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns;
+        let is_recent = now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.confirmed_for_ns;
         // Followers vote at once in a transfer, so their acknowledgements prove nothing once the target is asked.
         !self.transfer_target.is_some_and(|transfer| transfer.is_sent) && self.rounds.confirmed > 0 && is_recent
     }
@@ -244,8 +244,8 @@ impl Leader {
 
     /// Time continues from the last entry, so a lease never expires early because of an election. See "Time comes
     /// from the log" in docs/internals/reasons.md.
-    pub fn cluster_time(&self, node: &NodeState, now_ns: i64) -> u64 {
-        node.log.last_stamp().max(self.base_stamp.saturating_add_signed(now_ns - self.elected_ns))
+    pub fn cluster_time(&self, node: &NodeState, now_ns: u64) -> u64 {
+        node.log.last_stamp().max(self.base_stamp.saturating_add(now_ns.saturating_sub(self.elected_ns)))
     }
 
     pub fn propose(&mut self, node: &mut NodeState, kind: u8, payload: Vec<u8>) -> Option<u64> {
@@ -347,7 +347,7 @@ impl Leader {
         if self.commit_times_ns.len() == COMMITS_TIMED {
             self.commit_times_ns.pop_front();
         }
-        self.commit_times_ns.push_back(took_ns as i64);
+        self.commit_times_ns.push_back(took_ns);
         node.commit_to(index);
     }
 

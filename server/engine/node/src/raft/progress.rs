@@ -27,10 +27,10 @@ pub struct Progress {
     /// The slot that a learner will occupy.
     pub slot: Option<u8>,
     pub round: u64,
-    pub heard_ns: i64,
+    pub heard_ns: u64,
     pub answered: bool,
     pub snapshot: Option<Snapshot>,
-    pub snapshot_ns: i64,
+    pub snapshot_ns: u64,
     pub delivery: Delivery,
     pub has_given_way: bool,
     pub paused: bool,
@@ -40,7 +40,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new(node_id: u64, next: u64, now_ns: i64, slot: Option<u8>) -> Self {
+    pub fn new(node_id: u64, next: u64, now_ns: u64, slot: Option<u8>) -> Self {
         Progress {
             node_id,
             state: State::Probe,
@@ -72,7 +72,7 @@ impl Progress {
         }
     }
 
-    pub fn is_heard(&self, now_ns: i64, timing: &Timing) -> bool {
+    pub fn is_heard(&self, now_ns: u64, timing: &Timing) -> bool {
         self.answered && now_ns - self.heard_ns < timing.refusal_ns
     }
 
@@ -140,7 +140,7 @@ impl Progress {
         self.turn(State::Probe, self.matched + 1);
     }
 
-    pub fn awaits_snapshot(&mut self, snapshot: Snapshot, now_ns: i64) {
+    pub fn awaits_snapshot(&mut self, snapshot: Snapshot, now_ns: u64) {
         self.delivery.sent = snapshot.index;
         (self.snapshot, self.snapshot_ns) = (Some(snapshot), now_ns);
         self.turn(State::Snapshot, self.next);

@@ -19,7 +19,7 @@ struct Pending {
     number: u64,
     /// The first and last index that the save writes, if it writes any.
     range: Option<(u64, u64)>,
-    begun_ns: i64,
+    begun_ns: u64,
 }
 
 pub struct Saves {
@@ -38,8 +38,8 @@ impl Saves {
     }
 
     /// Return the age of the oldest pending write, or 0 if none is pending.
-    pub fn waited_ns(&self, now_ns: i64) -> i64 {
-        self.pending.front().map_or(0, |save| now_ns - save.begun_ns)
+    pub fn waited_ns(&self, now_ns: u64) -> u64 {
+        self.pending.front().map_or(0, |save| now_ns.saturating_sub(save.begun_ns))
     }
 
     pub fn give(
@@ -47,7 +47,7 @@ impl Saves {
         hard_state: Option<HardState>,
         snapshot: Option<Snapshot>,
         entries: Vec<Entry>,
-        now_ns: i64,
+        now_ns: u64,
     ) -> Save {
         self.given += 1;
         let mut range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));

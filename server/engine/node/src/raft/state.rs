@@ -63,7 +63,7 @@ pub struct NodeState {
     pub vote: Option<u64>,
     pub leader: Option<u64>,
     /// When this node last heard from a leader.
-    pub heard_ns: Option<i64>,
+    pub heard_ns: Option<u64>,
     pub log: Log,
     pub commit: u64,
     /// The index of the last entry returned in `Effects::committed`.
@@ -74,7 +74,8 @@ pub struct NodeState {
     pub is_reverted: bool,
     pub leader_commit: Option<u64>,
     pub history: History,
-    pub now_ns: i64,
+    /// The latest time that any call has brought. No stored time is later, but a caller's time may be earlier.
+    pub now_ns: u64,
     pub setbacks: Setbacks,
     pub saves: Saves,
     pub timer: ElectionTimer,
@@ -91,7 +92,7 @@ impl NodeState {
         node_id: u64,
         restored: Restored,
         entropy: Entropy,
-        now_ns: i64,
+        now_ns: u64,
         timing: Timing,
         windows: Windows,
     ) -> Result<Self, String> {

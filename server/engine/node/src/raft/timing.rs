@@ -1,36 +1,36 @@
 //! Raft timing parameters and flow control limits. `raft/timing.py` describes each of them.
 
-const MS: i64 = 1_000_000;
+use ticketing_table::table::MS;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    pub heartbeat_ns: i64,
-    pub election_min_ns: i64,
-    pub election_span_ns: i64,
-    pub gone_span_ns: i64,
-    pub retry_min_ns: i64,
-    pub retry_span_ns: i64,
+    pub heartbeat_ns: u64,
+    pub election_min_ns: u64,
+    pub election_span_ns: u64,
+    pub gone_span_ns: u64,
+    pub retry_min_ns: u64,
+    pub retry_span_ns: u64,
     /// This must exceed `confirmed_for_ns`, and be at most `election_min_ns`. Otherwise, a leader could still
     /// answer clients after another node has been elected.
-    pub refusal_ns: i64,
-    pub confirmed_for_ns: i64,
-    pub step_down_ns: i64,
-    pub sync_hangs_ns: i64,
-    pub sync_lag_factor: i64,
-    pub sync_dead_ns: i64,
-    pub patience_max_ns: i64,
-    pub stall_ns: i64,
-    pub transfer_ns: i64,
-    pub snapshot_again_ns: i64,
-    pub replace_ns: i64,
-    pub delivery_ns: i64,
-    pub delivery_round_trips: i64,
-    pub snapshot_delivery_ns: i64,
-    pub late_for_ns: i64,
-    pub stay_out_ns: i64,
-    pub stay_out_max_ns: i64,
-    pub setback_ns: i64,
-    pub tenure_ns: i64,
+    pub refusal_ns: u64,
+    pub confirmed_for_ns: u64,
+    pub step_down_ns: u64,
+    pub sync_hangs_ns: u64,
+    pub sync_lag_factor: u64,
+    pub sync_dead_ns: u64,
+    pub patience_max_ns: u64,
+    pub stall_ns: u64,
+    pub transfer_ns: u64,
+    pub snapshot_again_ns: u64,
+    pub replace_ns: u64,
+    pub delivery_ns: u64,
+    pub delivery_round_trips: u64,
+    pub snapshot_delivery_ns: u64,
+    pub late_for_ns: u64,
+    pub stay_out_ns: u64,
+    pub stay_out_max_ns: u64,
+    pub setback_ns: u64,
+    pub tenure_ns: u64,
 }
 
 impl Default for Timing {

@@ -24,7 +24,7 @@ const MTU: &str = "small packets pass and large ones don't, so check the MTU of 
 
 /// Return the longest round trip to a majority with which a leader is confirmed without a gap.
 fn round_trip_max_ns(timing: &Timing) -> u64 {
-    (timing.confirmed_for_ns - timing.heartbeat_ns) as u64
+    timing.confirmed_for_ns - timing.heartbeat_ns
 }
 
 fn limit(timing: &Timing) -> String {
@@ -39,7 +39,7 @@ pub fn too_far(peers: &Peers, raft: &Raft) -> Option<String> {
     let timing = &raft.timing;
     let who = match leader_slot(raft) {
         None if peers.to_majority_ns(peers.slot()) > round_trip_max_ns(timing) => "this node",
-        Some(slot) if !raft.is_leader() && peers.to_majority_ns(slot) >= timing.confirmed_for_ns as u64 => "the leader",
+        Some(slot) if !raft.is_leader() && peers.to_majority_ns(slot) >= timing.confirmed_for_ns => "the leader",
         _ => return None,
     };
     Some(format!("the round trip between {who} and a majority is too long: {}", limit(timing)))
@@ -59,7 +59,7 @@ pub struct Findings {
     round_trips_ns: Vec<(u8, u64)>,
     cut_off: Vec<u8>,
     /// When this node last gave way, and why.
-    setback: Option<(i64, Cause)>,
+    setback: Option<(u64, Cause)>,
     timing: Timing,
 }
 
@@ -80,7 +80,7 @@ pub struct NetworkWatch {
     /// For each slot, how many checks in a row have found its clock to be far off.
     skewed: BTreeMap<u8, u64>,
     warned_ns: BTreeMap<(Trouble, u8), u64>,
-    logged_setback: Option<(i64, Cause)>,
+    logged_setback: Option<(u64, Cause)>,
 }
 
 impl NetworkWatch {

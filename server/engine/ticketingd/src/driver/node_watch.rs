@@ -70,11 +70,7 @@ fn grants_held_ns(node: &Node, now: u64) -> u64 {
 /// Return whether grants are paused because of a restore or recovery, and not because of a founding.
 pub fn is_restore_pause(node: &Node) -> bool {
     node.replica().table.grace_until.is_none_or(|until_ns| !is_founding_pause(until_ns))
-        || grants_held_ns(node, node.raft().now_ns as u64) == 0
-}
-
-fn waited_ns(node: &Node, now: u64) -> u64 {
-    node.raft().saves.waited_ns(now as i64).max(0) as u64
+        || grants_held_ns(node, node.raft().now_ns) == 0
 }
 
 impl NodeWatch {
@@ -111,7 +107,7 @@ impl NodeWatch {
             Some(format!("no leader is known{why}{disk}"))
         } else if raft.is_full {
             Some(node.serving.mode.full_cause.clone())
-        } else if waited_ns(node, now) >= raft.timing.sync_dead_ns as u64 {
+        } else if node.raft().saves.waited_ns(now) >= raft.timing.sync_dead_ns {
             Some(format!("the disk has not finished a write in {} s", raft.timing.sync_dead_ns as f64 / 1e9))
         } else if let Some(slot) = peers.filter(|_| !raft.is_leader()).and_then(|peers| peers.awaited_slot(now)) {
             Some(format!("the first DNS look-up of the node in slot {slot} is still running"))
@@ -186,7 +182,8 @@ impl NodeWatch {
     /// Return how long a recent or pending write has taken, if it was slow.
     pub fn slow_sync_ns(&self, node: &Node, now: u64) -> Option<u64> {
         let recent_ns = if now < self.slow_until_ns { self.slow_ns } else { 0 };
-        Some(recent_ns.max(self.due_to_disk(waited_ns(node, now), now))).filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
+        Some(recent_ns.max(self.due_to_disk(node.raft().saves.waited_ns(now), now)))
+            .filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
     }
 
     fn due_to_disk(&self, took_ns: u64, now: u64) -> u64 {
@@ -261,9 +258,9 @@ impl NodeWatch {
     }
 
     fn check_disk(&mut self, node: &mut Node, now: u64) {
-        let (raft, waited_ns) = (node.raft(), self.due_to_disk(waited_ns(node, now), now));
+        let (raft, waited_ns) = (node.raft(), self.due_to_disk(node.raft().saves.waited_ns(now), now));
         match &mut self.gone {
-            None if waited_ns >= raft.timing.sync_hangs_ns as u64 => {
+            None if waited_ns >= raft.timing.sync_hangs_ns => {
                 let what = format!("has not finished a write after {:.1} s", waited_ns as f64 / 1e9);
                 self.log_slow_disk(node, waited_ns, &what, now);
             }
@@ -272,7 +269,7 @@ impl NodeWatch {
                 if node.replica().index >= raft.stable_index() {
                     let ends = table.tickets.iter().map(|(ticket, _)| table.lease_end(ticket));
                     let end_ns = ends.chain(table.grace_until).max().unwrap_or(0);
-                    gone.restart_at_ns = now + end_ns.saturating_sub(raft.cluster_time(now as i64));
+                    gone.restart_at_ns = now + end_ns.saturating_sub(raft.cluster_time(now));
                 }
                 gone.is_logged = true;
                 let restart_at_ns = gone.restart_at_ns;

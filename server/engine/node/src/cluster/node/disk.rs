@@ -16,7 +16,7 @@ const LOG_NEARLY_FULL: &str = "the log is near its limit, so it grows slowly unt
 impl<S> ClusterNode<S> {
     /// Record that all saves up to `number` are on disk.
     pub fn synced(&mut self, number: u64, now: u64) {
-        self.raft.synced(number, now as i64);
+        self.raft.synced(number, now);
     }
 
     /// Handle the result of `Machine::read_entries`.
@@ -64,7 +64,7 @@ impl<S> ClusterNode<S> {
         self.has_shortage = is_full;
         let (is_full, cause) =
             if !is_full && self.eighths >= log_room::FULL { (true, LOG_FULL) } else { (is_full, cause) };
-        self.raft.disk_full(is_full, now as i64);
+        self.raft.disk_full(is_full, now);
         self.snapshots.disk_full(is_full);
         if !is_full {
             self.disconnect.extend(take(&mut self.refused_while_full).into_iter().map(|it| (it, SNAPSHOT_REJECTED)));
@@ -76,7 +76,7 @@ impl<S> ClusterNode<S> {
     pub fn log_gone(&mut self, now: u64) {
         self.has_shortage = true;
         self.snapshots.log_is_bad();
-        self.raft.disk_full(true, now as i64);
+        self.raft.disk_full(true, now);
         self.serving.set_full(true, LOG_GONE, self.proposals.take_unsynced(&self.raft));
     }
 
@@ -105,6 +105,6 @@ impl<S> ClusterNode<S> {
 
     /// Return whether a leader proposes no requests, and a follower acknowledges nothing.
     pub(super) fn is_paused(&self) -> bool {
-        (self.raft.now_ns as u64) < self.snapshots.room.until_ns
+        self.raft.now_ns < self.snapshots.room.until_ns
     }
 }
