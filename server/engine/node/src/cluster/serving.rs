@@ -43,7 +43,6 @@ pub struct Serving {
     pub redirects: Redirects,
     /// Why the log last had no room for more entries.
     pub full_cause: String,
-    pub(super) replica: Replica,
     pub(super) queue: TurnQueue,
     /// The term in which this node is the leader, or 0.
     pub(super) leading_term: u64,
@@ -52,6 +51,7 @@ pub struct Serving {
     pub(super) is_handing_over: bool,
     /// The connections that the last entry has answered.
     pub(super) answered: Vec<u64>,
+    replica: Replica,
     is_alone: bool,
     is_disk_full: bool,
     /// Whether `check_held_keys` last found more held keys than their limit allows.
@@ -285,6 +285,24 @@ impl<S> Dispatcher<S, Serving> {
     }
 
     // Called by the node
+
+    pub(super) fn replica(&self) -> &Replica {
+        &self.mode.replica
+    }
+
+    pub(super) fn install(&mut self, replica: Replica) {
+        self.mode.replica = replica;
+    }
+
+    /// Apply an entry for which no client of this node waits.
+    pub(super) fn replay(&mut self, entry: &Entry) -> Result<(), String> {
+        self.mode.replica.replay(entry)
+    }
+
+    /// Return the requests to propose, and the table by which their cost is estimated.
+    pub(super) fn queue_and_table(&mut self) -> (&mut TurnQueue, &Table) {
+        (&mut self.mode.queue, &self.mode.replica.table)
+    }
 
     /// Record whether the log has no room, and why. If so, a single server refuses requests, including
     /// those in `unsynced`, which were proposed but will never reach the disk.
