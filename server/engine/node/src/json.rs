@@ -1,12 +1,4 @@
 //! Writes JSON, with the spacing of Python's `json.dumps`.
-//!
-//! ```
-//! use ticketing_node::json::Object;
-//!
-//! let holders = vec![Object::new().with("label", "a \"b\"").with("limit", None::<u32>)];
-//! let key = Object::new().with("waiters", 2_u32).with("holders", holders);
-//! assert_eq!(&*key, r#"{"waiters": 2, "holders": [{"label": "a \"b\"", "limit": null}]}"#);
-//! ```
 
 use std::fmt::{Display, Write};
 use std::ops::Deref;
@@ -122,4 +114,11 @@ impl<T: Json> Json for Vec<T> {
         }
         out.push(']');
     }
+}
+
+#[test]
+fn objects_and_arrays_nest() {
+    let holders = vec![Object::new().with("label", "a \"b\"\n").with("limit", None::<u32>), Object::new()];
+    let key = Object::compact().with("waiters", 2_u32).with("holders", holders);
+    assert_eq!(&*key, r#"{"waiters":2,"holders":[{"label": "a \"b\"\u000a", "limit": null}, {}]}"#);
 }
