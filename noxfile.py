@@ -131,7 +131,7 @@ def fuzz(session: nox.Session) -> None:
 @nox.session
 def sweep(session: nox.Session) -> None:
     """Fail the system calls of real nodes one by one. `-- --help` lists the options."""
-    run(session, "-m", "io_sweep", *session.posargs, folder="server/engine/ticketingd/tests")
+    run(session, "-m", "tests.programs.io_sweep", *session.posargs, folder="server")
 
 
 @nox.session
@@ -166,7 +166,7 @@ def spec(session: nox.Session) -> None:
         run(session, "-m", "ticketing_spec", command)
     if "CI" not in os.environ:
         run(session, "-m", "ticketing_conformance", "--write-golden")
-        run(session, "server/tests/generated.py")
+        run(session, "-m", "tools.server_files")
         run(session, "-m", "tools.daemon_settings")
         run(session, "-m", "tools.deploy_page")
 

@@ -19,7 +19,7 @@ from ticketing_conformance.script.cases import load_cases
 from ticketing_conformance.suites.catalogue import CASES_DIR
 from ticketing_server.driver.environment import clean_environment
 
-DAEMON_TESTS = "server/engine/ticketingd/tests"
+PROGRAMS = "server/tests/programs"
 
 
 @dataclass(frozen=True)
@@ -51,12 +51,12 @@ OTHERS = (
     LongRun(
         "taking-turns",
         "Both servers are killed on one directory 200 times, and lose no grant.",
-        _module("pytest", "-qs", f"{DAEMON_TESTS}/test_taking_turns.py", "--turns=200"),
+        _module("pytest", "-qs", f"{PROGRAMS}/durable/test_taking_turns.py", "--turns=200"),
     ),
     LongRun(
         "one-core",
         "On one core, ticketingd keeps 100,000 tickets and its disk's bound in a ten-minute flood.",
-        _module("pytest", "-qs", f"{DAEMON_TESTS}/test_one_core.py", "--flood-seconds=600"),
+        _module("pytest", "-qs", f"{PROGRAMS}/shortages/test_one_core.py", "--flood-seconds=600"),
     ),
     LongRun(
         "faults-native",
@@ -97,8 +97,8 @@ OTHERS = (
     LongRun(
         "two-tables",
         "For an hour, both lock tables get the same random entries and must do the same.",
-        _module("test_same_machine", "3600"),
-        folder="server/tests/native",
+        _module("tests.native.test_same_machine", "3600"),
+        folder="server",
     ),
     LongRun(
         "simulation",

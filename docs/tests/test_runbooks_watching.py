@@ -73,7 +73,7 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
     machine.run("ticketing acquire --no-wait held")
     eventually(lambda: "hangs" in machine.run("cat log"), "the log has the reason")
 
-    # server/tests/test_console_page.py clicks through the console in a browser.
+    # server/tests/programs/console/test_page.py clicks through the console in a browser.
     files = Path(ticketing_server.web.__file__).parent.rglob("*")
     console = "".join(file.read_text() for file in files if file.suffix in (".js", ".html"))
     views = re.findall(r"^\| ([A-Z]\w+)(?:, or (\w+))? \|", reader.sections["console.md"], re.M)

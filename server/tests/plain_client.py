@@ -10,8 +10,9 @@ import struct
 from types import TracebackType
 from typing import Self
 
-from patience import WAIT_S
 from ticketing_server.protocol import constants_gen as c
+
+from tests.patience import WAIT_S
 
 
 class PlainClient:

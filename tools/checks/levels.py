@@ -112,8 +112,8 @@ def _with_native_nodes(name: str, *words: str) -> Part:
 
 def _sweep(name: str, *words: str) -> Part:
     """Return a part that fails the system calls of real nodes, while no other part runs."""
-    folder = {"PYTHONPATH": "server/engine/ticketingd/tests"}
-    return _after_daemon(Part(name, [python("io_sweep", *words)], folder, SLOTS))
+    folder = {"PYTHONPATH": "server"}
+    return _after_daemon(Part(name, [python("tests.programs.io_sweep", *words)], folder, SLOTS))
 
 
 def _with_rust_node(part: Part) -> Part:

@@ -9,11 +9,12 @@ from typing import Any
 import grpc
 import grpc.aio
 from google.protobuf.message_factory import GetMessageClass
-from patience import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.log import EventLog
 from ticketing_server.serve import Service
 from ticketing_server.settings.load import gather, load
+
+from tests.patience import WAIT_S
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Admin"]
 

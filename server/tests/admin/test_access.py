@@ -17,15 +17,16 @@ from typing import Any
 import grpc
 import grpc.aio
 import pytest
-from admin_client import SERVICE, Caller, Serving, calling, serving
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
-from patience import WAIT_S
 from ticketing_server import reloading
 from ticketing_server.settings.load import ADMIN_SECRET_ENV
 from ticketing_server.settings.tls import TlsError
 from ticketing_server.testing import Certificates, make_certificates
 from ticketing_server.web.metrics import ServerState
+
+from tests.admin.admin_client import SERVICE, Caller, Serving, calling, serving
+from tests.patience import WAIT_S
 
 SECRET = "a-secret-of-administration"
 Body = Callable[[Serving], Coroutine[Any, Any, None]]

@@ -12,12 +12,13 @@ from typing import Any
 import pytest
 import ticketing
 import uvloop
-from admin_client import Caller, Serving, calling, serving
-from patience import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.table_choice import choose_table
 from ticketing_server.serve import BindError
 from ticketing_server.settings.table import Settings
+
+from tests.admin.admin_client import Caller, Serving, calling, serving
+from tests.patience import WAIT_S
 
 LOOPS: dict[str, Callable[[Coroutine[Any, Any, None]], None]] = {
     "asyncio": asyncio.run,

@@ -7,7 +7,6 @@ from importlib.util import find_spec
 from random import Random
 from typing import Any
 
-from dispatcher_driver import SECRET, SPEC, Frame, Named, Peered
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.cluster.node import ClusterNode
@@ -24,6 +23,8 @@ from ticketing_server.raft.succession import NO_SUCCESSION, Succession
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.python.table import PythonTable
 from ticketing_spec.codec import client_nonce, encode, mac
+
+from tests.dispatcher.dispatcher_driver import SECRET, SPEC, Frame, Named, Peered
 
 MS = 1_000_000
 SECOND = 1_000_000_000

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from dispatcher_driver import SPEC
-from node_network import MS, SECOND, founded
 from ticketing_server.cluster import backlog
 from ticketing_server.raft.timing import Windows
 from ticketing_spec.codec import encode
+
+from tests.cluster.node_network import MS, SECOND, founded
+from tests.dispatcher.dispatcher_driver import SPEC
 
 LIMIT = 20_000
 WINDOW = 10_000

@@ -7,10 +7,11 @@ from random import Random
 from statistics import mean
 
 import pytest
-from dispatcher_driver import SPEC
-from node_network import MS, SECOND, Network
 from ticketing_server.cluster import callers
 from ticketing_spec.codec import encode
+
+from tests.cluster.node_network import MS, SECOND, Network
+from tests.dispatcher.dispatcher_driver import SPEC
 
 SYNC_NS = 2 * MS
 US = 1_000

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dispatcher_driver import Peered
-from node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
+from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
+from tests.dispatcher.dispatcher_driver import Peered
 
 
 def test_founds_elects_replicates_and_names_the_leader() -> None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from node_network import FOREVER, MS, SECOND, WALL_MS, Network, granted
 from ticketing_server.raft.messages import HardState
+
+from tests.cluster.node_network import FOREVER, MS, SECOND, WALL_MS, Network, granted
 
 
 def test_founds_itself_serves_and_survives_a_restart() -> None:

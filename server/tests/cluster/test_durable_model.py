@@ -6,8 +6,6 @@ from random import Random
 from typing import Any
 
 import pytest
-from dispatcher_driver import SECRET, SPEC, Named, Peered
-from node_network import FOREVER, MS, SECOND, WALL_MS, Network
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.dispatcher.interface import Output, Peer
 from ticketing_server.dispatcher.memory import StandaloneDispatcher
@@ -16,6 +14,9 @@ from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, SessionV3
 from ticketing_spec import load_spec
 from ticketing_spec.codec import client_nonce, encode, mac, split
+
+from tests.cluster.node_network import FOREVER, MS, SECOND, WALL_MS, Network
+from tests.dispatcher.dispatcher_driver import SECRET, SPEC, Named, Peered
 
 KEYS = [b"a", b"b", b"c"]
 LIMITS = Limits(waiters_per_key=3, waiters=6, held_keys=5, max_lease_ms=60_000)

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from node_network import Network
 from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.cluster.values import Compacted, NodeEffects, Stop
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import HeartbeatReply, InstallSnapshot, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import NO_SUCCESSION
+
+from tests.cluster.node_network import Network
 
 
 class Recorder:

@@ -6,7 +6,6 @@ from random import Random
 from struct import pack
 
 import pytest
-from dispatcher_driver import SPEC
 from ticketing_server.cluster import entries
 from ticketing_server.cluster.entries import BYTES_MAX
 from ticketing_server.cluster.replica import Replica
@@ -24,6 +23,8 @@ from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
 from ticketing_server.table.python.work import fit_to_budget
 from ticketing_spec.codec import encode
+
+from tests.dispatcher.dispatcher_driver import SPEC
 
 SECOND = 1_000_000_000
 TERM = 3

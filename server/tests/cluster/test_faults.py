@@ -9,10 +9,11 @@ from random import Random
 from typing import Any
 
 import pytest
-from dispatcher_driver import SPEC, Peered
-from node_network import FOREVER, MS, SECOND, Host, Network, founded
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_spec.codec import encode
+
+from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded
+from tests.dispatcher.dispatcher_driver import SPEC, Peered
 
 POLICY = SnapshotPolicy(entries=25, bytes=1 << 20, trailing=4)
 KEYS = (b"a", b"b", b"c")

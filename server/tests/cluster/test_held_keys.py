@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from dispatcher_driver import SPEC, Peered
-from node_network import FOREVER, SECOND, Host, Network, founded, granted
 from ticketing_server.protocol.limits import Limits
 from ticketing_spec.codec import encode
+
+from tests.cluster.node_network import FOREVER, SECOND, Host, Network, founded, granted
+from tests.dispatcher.dispatcher_driver import SPEC, Peered
 
 
 def wait_for(number: int, *keys: bytes) -> bytes:

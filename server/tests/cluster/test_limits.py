@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from dispatcher_driver import SPEC, Peered
-from node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
 from ticketing_server.cluster import node, proposals
 from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX
 from ticketing_server.cluster.serving import UNDER_WAY_MAX
 from ticketing_server.raft.messages import Entry
 from ticketing_spec.codec import encode
+
+from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
+from tests.dispatcher.dispatcher_driver import SPEC, Peered
 
 
 def alone() -> tuple[Network, Host]:

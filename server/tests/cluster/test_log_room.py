@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from node_network import MS, SECOND, Host, Network, founded, granted
-from test_snapshots import work
 from ticketing_server.cluster.log_room import FULL, LATE
 from ticketing_server.cluster.values import SnapshotPolicy
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
+from tests.cluster.test_snapshots import work
 
 POLICY = SnapshotPolicy(trailing=3, copy_cost=-1)
 

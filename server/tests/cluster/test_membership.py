@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from dispatcher_driver import SECRET, Named
-from node_network import MS, SECOND, Host, Network, founded, granted, numbers
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
@@ -17,6 +15,9 @@ from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import founding_entry
 from ticketing_server.raft.messages import HardState, Snapshot
 from ticketing_server.raft.state import Restored
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted, numbers
+from tests.dispatcher.dispatcher_driver import SECRET, Named
 
 OTHER = b"another cluster."
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from node_network import MS, SECOND, founded
 from ticketing_server.cluster import readiness
+
+from tests.cluster.node_network import MS, SECOND, founded
 
 
 def test_a_replacement_is_not_ready_until_it_can_vote() -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from node_network import MS, SECOND, Host, founded
 from ticketing_server.cluster.redirects import CLIENTS_MAX, Redirects
+
+from tests.cluster.node_network import MS, SECOND, Host, founded
 
 
 def visit(host: Host, times: int, gap_ns: int, first_hello: int = 1) -> None:

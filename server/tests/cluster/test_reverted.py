@@ -5,10 +5,11 @@ from __future__ import annotations
 from copy import deepcopy
 
 import pytest
-from node_network import MS, SECOND, Host, Network, founded, granted
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import AppendReply, Heartbeat, Message, VoteRequest
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
 
 
 def grant(network: Network, count: int, client: int = 1) -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from dispatcher_driver import Peered
-from node_network import MS, SECOND, Host, Network, founded
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded
+from tests.dispatcher.dispatcher_driver import Peered
 
 STEP_NS = 50 * MS
 

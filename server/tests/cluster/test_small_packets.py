@@ -6,11 +6,12 @@ from dataclasses import replace
 from itertools import count, pairwise
 
 import pytest
-from dispatcher_driver import SPEC
-from node_network import MS, SECOND, Host, Network, founded
-from test_slow_disks import Disks
 from ticketing_server.raft.messages import Append, HeartbeatReply, InstallSnapshot
 from ticketing_spec.codec import encode
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded
+from tests.cluster.test_slow_disks import Disks
+from tests.dispatcher.dispatcher_driver import SPEC
 
 STEP_NS = 100 * MS
 NUMBERS = count(1)

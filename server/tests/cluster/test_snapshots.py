@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from node_network import MS, SECOND, Host, Network, founded, granted, numbers
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.replica import Replica
@@ -13,6 +12,8 @@ from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol.session import Session
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import Snapshot
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted, numbers
 
 POLICY = SnapshotPolicy(entries=10, bytes=1 << 20, files=0, trailing=3)
 BESIDE = replace(POLICY, copy_cost=-1)

@@ -12,9 +12,10 @@ from struct import pack
 from typing import Any
 
 import pytest
-from node_network import FOREVER, SECOND, Host, Network, founded
 from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.protocol import constants_gen as c
+
+from tests.cluster.node_network import FOREVER, SECOND, Host, Network, founded
 
 TURN_CALLS_MAX = 20_000
 """The maximum number of function calls a node may make in one event loop iteration.

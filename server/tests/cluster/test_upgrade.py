@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from dispatcher_driver import SECRET, Named
-from node_network import MS, SECOND, Host, Network, founded, granted
 from ticketing_server.cluster import entries
 from ticketing_server.protocol.constants_gen import ERROR_FORBIDDEN
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import NOOP
+
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
+from tests.dispatcher.dispatcher_driver import SECRET, Named
 
 ALL = (0, 1, 2)
 

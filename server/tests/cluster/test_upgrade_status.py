@@ -5,8 +5,6 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from node_network import SECOND, Host
-from test_upgrade import all_but_one_upgraded, restart
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_server.admin.service import answers
@@ -14,6 +12,9 @@ from ticketing_server.admin.service.node_access import DriverKeeper
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.web.health import health
 from ticketing_server.web.metrics import ServerState
+
+from tests.cluster.node_network import SECOND, Host
+from tests.cluster.test_upgrade import all_but_one_upgraded, restart
 
 
 def shown(host: Host) -> tuple[str, str]:

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from dispatcher_driver import SECRET
-from node_network import MS, SECOND, Host, founded
 from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.raft.messages import Append
 from ticketing_spec import load_spec
 from ticketing_spec.codec import decode, encode, mac, split
+
+from tests.cluster.node_network import MS, SECOND, Host, founded
+from tests.dispatcher.dispatcher_driver import SECRET
 
 SPEC = load_spec("version3")
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from dispatcher_driver import SECRET, SPEC, Named, error, only
-from node_network import SECOND, Network, founded, granted
 from ticketing_server.protocol import constants_gen as c
 from ticketing_spec.codec import decode_holders, encode
+
+from tests.cluster.node_network import SECOND, Network, founded, granted
+from tests.dispatcher.dispatcher_driver import SECRET, SPEC, Named, error, only
 
 TEAM = b"the secret of a team"
 LABEL = "請求 müller;go/1".encode()

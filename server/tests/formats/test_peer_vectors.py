@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
-import format_values as values
 import pytest
-from format_values import VECTORS, names
 from ticketing_server.driver.peers.connection import Pair
 from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import BULK, Handshake, Hello, refused_by_peer
 from ticketing_server.peers.messages import CardExtras, Found
 from ticketing_server.raft import messages
 from ticketing_spec.formats.codec import Values
+
+from tests.formats import format_values as values
+from tests.formats.format_values import VECTORS, names
 
 SENDER, TO = 1, 2
 PLAIN = {

@@ -7,9 +7,7 @@ import tarfile
 from pathlib import Path
 from zlib import crc32
 
-import format_values as values
 import pytest
-from format_values import FORMATS
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.replaced import read_replaced
@@ -18,6 +16,9 @@ from ticketing_spec import codec as client_codec
 from ticketing_spec import load_spec
 from ticketing_spec.formats import codec, log
 from ticketing_spec.formats.codec import Values
+
+from tests.formats import format_values as values
+from tests.formats.format_values import FORMATS
 
 FIXTURES = Path(__file__).parents[1] / "released" / "fixtures"
 WITH_SUCCESSION = ("31feb5d3", "0985f19c", "0985f19c-ticketingd")

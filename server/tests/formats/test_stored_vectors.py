@@ -7,9 +7,7 @@ from dataclasses import asdict
 from hashlib import blake2b
 from pathlib import Path
 
-import format_values as values
 import pytest
-from format_values import FORMATS, VECTORS, names
 from ticketing_server.cluster import entries, snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -26,6 +24,9 @@ from ticketing_server.table.interface import Replies, Table
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
 from ticketing_spec.formats import codec
+
+from tests.formats import format_values as values
+from tests.formats.format_values import FORMATS, VECTORS, names
 
 
 @pytest.fixture

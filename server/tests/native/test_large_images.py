@@ -7,11 +7,12 @@ from struct import pack
 from threading import Thread
 
 import pytest
-from table_traffic import frame
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.link import Link
+
+from tests.native.table_traffic import frame
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 

@@ -7,11 +7,12 @@ import gc
 from struct import pack
 
 import pytest
-from table_traffic import FOREVER, frame
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.link import Link
+
+from tests.native.table_traffic import FOREVER, frame
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 

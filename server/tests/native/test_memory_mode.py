@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from functools import partial
 
-import dispatcher_driver
 import pytest
-import test_standalone_v3
-from dispatcher_driver import Driver
-from test_attacks import *  # noqa: F403
-from test_session_v3 import *  # noqa: F403
-from test_standalone import *  # noqa: F403
-from test_standalone_connections import *  # noqa: F403
-from test_standalone_handshake import *  # noqa: F403
-from test_standalone_v3 import *  # noqa: F403
-from test_standalone_waiting import *  # noqa: F403
 from ticketing_server.dispatcher.base import PART_BYTES
 from ticketing_server.dispatcher.memory import PART_BYTES_OF_SETS, StandaloneDispatcher
 from ticketing_server.table.compiled import CompiledTable
+
+from tests.dispatcher import dispatcher_driver, test_standalone_v3
+from tests.dispatcher.dispatcher_driver import Driver
+from tests.dispatcher.test_attacks import *  # noqa: F403
+from tests.dispatcher.test_standalone import *  # noqa: F403
+from tests.dispatcher.test_standalone_connections import *  # noqa: F403
+from tests.dispatcher.test_standalone_handshake import *  # noqa: F403
+from tests.dispatcher.test_standalone_v3 import *  # noqa: F403
+from tests.dispatcher.test_standalone_waiting import *  # noqa: F403
+from tests.protocol.test_session_v3 import *  # noqa: F403
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 

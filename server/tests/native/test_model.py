@@ -6,16 +6,6 @@ import random
 from typing import Any
 
 import pytest
-import test_lock_table_model as model
-from table_pair import (
-    DEFAULT_GRANTS,
-    DEFAULT_WORK,
-    FIRST_TOKEN,
-    OPERATOR,
-    encoded,
-    read_named_replies,
-)
-from test_lock_table_model_sharing import OPERATIONS, SharingTables
 from ticketing_server.protocol.commands import (
     CONNECT,
     DISCONNECT,
@@ -28,6 +18,17 @@ from ticketing_server.table import batches
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.image import dump
+
+from tests.table import test_lock_table_model as model
+from tests.table.table_pair import (
+    DEFAULT_GRANTS,
+    DEFAULT_WORK,
+    FIRST_TOKEN,
+    OPERATOR,
+    encoded,
+    read_named_replies,
+)
+from tests.table.test_lock_table_model_sharing import OPERATIONS, SharingTables
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 

@@ -17,9 +17,6 @@ from struct import pack
 from weakref import ref
 
 import pytest
-from table_pair import encoded
-from table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
-from test_table_image import IMAGES, with_one_bit_flipped
 from ticketing_server.cluster.entries import encode_noop
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
@@ -41,6 +38,10 @@ from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
+
+from tests.native.table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
+from tests.table.table_pair import encoded
+from tests.table.test_table_image import IMAGES, with_one_bit_flipped
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 pytestmark = pytest.mark.usefixtures("fast_path")

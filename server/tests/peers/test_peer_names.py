@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from patience import WAIT_S
-from test_peer_transport import SECRET, Node, bind, nodes, run, until
 from ticketing_server.driver.peers import names, transport
 from ticketing_server.settings.addresses import Address
 from ticketing_server.testing import make_certificates
+
+from tests.patience import WAIT_S
+from tests.peers.test_peer_transport import SECRET, Node, bind, nodes, run, until
 
 NAME = "b.example"
 

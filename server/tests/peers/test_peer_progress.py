@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from test_peer_transport import nodes, run, until
 from ticketing_server.peers import frames
 from ticketing_server.peers.messages import CardExtras, readable_reply
 from ticketing_server.raft.messages import Append, Entry, HeartbeatReply
+
+from tests.peers.test_peer_transport import nodes, run, until
 
 
 def test_only_a_part_of_an_append_counts_as_receiving() -> None:

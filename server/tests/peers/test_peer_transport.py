@@ -14,7 +14,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from patience import WAIT_S
 from ticketing_server.driver.peers import accepting, connection, transport
 from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers
@@ -32,6 +31,8 @@ from ticketing_server.raft.messages import (
 )
 from ticketing_server.settings.addresses import Address
 from ticketing_server.testing import make_certificates
+
+from tests.patience import WAIT_S
 
 CLUSTER = b"c" * 16
 SECRET = b"the cluster secret"

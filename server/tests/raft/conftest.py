@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
-
 import pytest
 
-sys.path[:0] = [str(Path(__file__).parents[up] / "sim") for up in (1, 2)]
-
-from rust_garbage import collect_rust_garbage  # noqa: E402, F401
+from tests.sim.rust_garbage import collect_rust_garbage  # noqa: F401
 
 
 @pytest.fixture
@@ -19,4 +14,4 @@ def lockstep(monkeypatch: pytest.MonkeyPatch) -> None:
     from ticketing_sim.lockstep import LockstepRaft
 
     for module in ("raft_network", "raft_scenario"):
-        monkeypatch.setattr(f"{module}.Raft", LockstepRaft)
+        monkeypatch.setattr(f"tests.raft.{module}.Raft", LockstepRaft)

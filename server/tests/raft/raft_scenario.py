@@ -1,8 +1,8 @@
 """Text scenarios for the Raft core: commands, each followed by its expected output.
 
 A line that begins with `> ` is a command, the indented lines below it are its output, and
-everything else is prose. `python raft_scenario.py --rewrite [FILE …]` runs the given scenarios (all
-by default) and updates their expected output. Review the diff afterwards.
+everything else is prose. In `server`, `python -m tests.raft.raft_scenario --rewrite [FILE …]`
+runs the given scenarios (all by default) and updates their expected output. Review the diff.
 
 Nothing happens automatically: messages wait on their link until a command delivers them, and the
 clock moves only when a command advances it. Disks sync immediately unless they are marked as slow.
@@ -44,7 +44,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from raft_network import CLUSTER, Checks, Disk
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import Raft, founding_entry
 from ticketing_server.raft.messages import (
@@ -64,6 +63,8 @@ from ticketing_server.raft.messages import (
 )
 from ticketing_server.raft.state import LEADER, Effects
 from ticketing_server.raft.timing import MS, Timing, Windows
+
+from tests.raft.raft_network import CLUSTER, Checks, Disk
 
 SCENARIOS = Path(__file__).parent / "scenarios"
 _PROBING_NS = 50 * MS

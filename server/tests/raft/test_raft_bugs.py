@@ -9,9 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 import pytest
-from raft_network import Broken
-from raft_scenario import SCENARIOS, rewritten
-from test_raft_network import play
 from ticketing_server.raft.configuration import History, majority_of
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.follower import Follower
@@ -29,6 +26,10 @@ from ticketing_server.raft.progress import Progress
 from ticketing_server.raft.saves import Save, Saves
 from ticketing_server.raft.state import CANDIDATE, PRE_CANDIDATE, NodeState
 from ticketing_server.raft.timing import MS
+
+from tests.raft.raft_network import Broken
+from tests.raft.raft_scenario import SCENARIOS, rewritten
+from tests.raft.test_raft_network import play
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from test_raft_core import ALONE, CLUSTER, founded, leading, sync
 from ticketing_server.raft.messages import (
     BATCH,
     Append,
@@ -18,6 +17,8 @@ from ticketing_server.raft.messages import (
 )
 from ticketing_server.raft.state import CANDIDATE, FOLLOWER, LEADER
 from ticketing_server.raft.timing import MS
+
+from tests.raft.test_raft_core import ALONE, CLUSTER, founded, leading, sync
 
 SECOND = 1000 * MS
 

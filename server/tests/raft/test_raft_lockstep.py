@@ -11,7 +11,6 @@ import pytest
 pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
 
 import ticketing_native
-from test_raft_network import BATCH_OF_SEEDS, SEEDS, play
 from ticketing_server.cluster import entries
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.raft.configuration import Configuration
@@ -25,6 +24,8 @@ from ticketing_server.storage.store import Sizes
 from ticketing_server.table import interface
 from ticketing_sim.difference import Difference
 from ticketing_sim.lockstep import LockstepRaft
+
+from tests.raft.test_raft_network import BATCH_OF_SEEDS, SEEDS, play
 
 CLUSTER = Configuration(b"sixteen bytes ..", ((0, 1), (1, 2), (2, 3)), 3)
 HEARTBEAT = Heartbeat(2, 1, 2, 0, 1)

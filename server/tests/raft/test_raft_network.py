@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
-from raft_network import Broken, Network
 from ticketing_server.raft.timing import MS
+
+from tests.raft.raft_network import Broken, Network
 
 SEEDS = 200
 BATCH_OF_SEEDS = 40

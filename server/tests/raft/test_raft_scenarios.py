@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from raft_scenario import SCENARIOS, rewritten
+
+from tests.raft.raft_scenario import SCENARIOS, rewritten
 
 
 @pytest.mark.parametrize("path", sorted(SCENARIOS.glob("*.txt")), ids=lambda path: path.stem)

@@ -12,7 +12,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from patience import WAIT_S as PATIENCE_S
 from ticketing_sim import seeds
 from ticketing_sim.__main__ import main
 from ticketing_sim.beliefs import Belief, Beliefs
@@ -32,6 +31,8 @@ from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
 from ticketing_sim.seeding import Patch, Stale, check
 from ticketing_sim.variant import Variant
 from ticketing_sim.world import SIZES, World
+
+from tests.patience import WAIT_S as PATIENCE_S
 
 SIM = Path(__file__).parents[2] / "sim"
 SIMULATED_S = 8.0

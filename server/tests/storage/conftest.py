@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import sys
 from importlib.util import find_spec
-from pathlib import Path
 
 import pytest
 
-sys.path[:0] = [str(Path(__file__).parents[up] / "sim") for up in (1, 2)]
-
-from rust_garbage import collect_rust_garbage  # noqa: E402, F401
+from tests.sim.rust_garbage import collect_rust_garbage  # noqa: F401
 
 
 @pytest.fixture

@@ -10,13 +10,14 @@ import asyncio
 import os
 import sys
 
-from history import CLUSTER, FOUNDING, SMALL
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.writer import Events, Writer
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.store import Store
+
+from tests.storage.history import CLUSTER, FOUNDING, SMALL
 
 UNSYNCED = 4
 TERM = 50

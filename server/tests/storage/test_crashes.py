@@ -9,9 +9,10 @@ from collections import Counter
 from random import Random
 
 import pytest
-from faulty_directory import FaultyDirectory, PowerLost
-from history import SMALL, Held, Life, entropy, held_of
 from ticketing_server.storage.store import Opened, Store
+
+from tests.storage.faulty_directory import FaultyDirectory, PowerLost
+from tests.storage.history import SMALL, Held, Life, entropy, held_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 

@@ -6,8 +6,6 @@ from collections import Counter
 from random import Random
 
 import pytest
-from faulty_directory import FaultyDirectory
-from history import CLUSTER, FOUNDING, SMALL, Held, Life, entropy, held_of
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.directory import UnusableDirectory
@@ -22,6 +20,9 @@ from ticketing_server.storage.records import (
 )
 from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import last_header, segment_name, segments_of
+
+from tests.storage.faulty_directory import FaultyDirectory
+from tests.storage.history import CLUSTER, FOUNDING, SMALL, Held, Life, entropy, held_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 

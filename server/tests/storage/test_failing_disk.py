@@ -9,11 +9,12 @@ from collections import Counter
 from random import Random
 
 import pytest
-from faulty_directory import FaultyDirectory
-from history import CLUSTER, FOUNDING, SMALL, Life, entropy, held_of
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Opened, Store, is_full
+
+from tests.storage.faulty_directory import FaultyDirectory
+from tests.storage.history import CLUSTER, FOUNDING, SMALL, Life, entropy, held_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 

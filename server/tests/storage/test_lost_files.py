@@ -5,8 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from faulty_directory import FaultyDirectory
-from history import CLUSTER, FOUNDING, SMALL, entropy
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
@@ -14,6 +12,9 @@ from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.records import SECTOR
 from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import segment_name, segments_of
+
+from tests.storage.faulty_directory import FaultyDirectory
+from tests.storage.history import CLUSTER, FOUNDING, SMALL, entropy
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 

@@ -14,17 +14,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
-import killed_writer
 import pytest
-from history import SMALL, entropy
-from patience import WAIT_S
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.store import Store
 from ticketing_server.storage.wal import read_log
 
-HERE = Path(__file__).parent
+from tests.patience import WAIT_S
+from tests.storage import killed_writer
+from tests.storage.history import SMALL, entropy
+
+SERVER = Path(__file__).parents[2]
 ROUNDS = 20
 
 
@@ -32,8 +33,8 @@ ROUNDS = 20
 def writing(path: Path) -> Iterator[subprocess.Popen[bytes]]:
     """Start a writer process and wait for its first sync. Kill it when the block ends."""
     process = subprocess.Popen(
-        [sys.executable, HERE / "killed_writer.py", path],
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=HERE,
+        [sys.executable, "-m", "tests.storage.killed_writer", path],
+        stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=SERVER,
     )  # fmt: skip
     assert process.stdout is not None
     try:

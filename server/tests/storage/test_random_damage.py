@@ -6,11 +6,12 @@ from collections import Counter
 from random import Random
 
 import pytest
-from faulty_directory import FaultyDirectory
-from history import SMALL, Held, Life, entropy, held_of
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import segments_of
+
+from tests.storage.faulty_directory import FaultyDirectory
+from tests.storage.history import SMALL, Held, Life, entropy, held_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 

@@ -11,8 +11,6 @@ import pytest
 pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
 
 import ticketing_native
-from faulty_directory import FaultyDirectory, PowerLost
-from history import CLUSTER, FOUNDING, SMALL, Life, entropy, held_of
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import REPLACED_MAX, Succession
@@ -21,6 +19,9 @@ from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import BadSnapshot, Store
 from ticketing_sim.difference import Difference
 from ticketing_sim.twin_store import Twins, TwinStore, compare_openings
+
+from tests.storage.faulty_directory import FaultyDirectory, PowerLost
+from tests.storage.history import CLUSTER, FOUNDING, SMALL, Life, entropy, held_of
 
 FOUNDED = Save(1, HardState(1, 7), None, (FOUNDING,))
 

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from history import CLUSTER, FOUNDING, SMALL, entropy
 from ticketing_server.cluster import entries as payloads
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -21,6 +20,8 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 from ticketing_server.table import batches
 from ticketing_server.table.link import Link
+
+from tests.storage.history import CLUSTER, FOUNDING, SMALL, entropy
 
 ENTRIES = (
     FOUNDING,

@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from history import CLUSTER, FOUNDING, entropy
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Opened, Sizes, Store
+
+from tests.storage.history import CLUSTER, FOUNDING, entropy
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 

@@ -11,15 +11,16 @@ from pathlib import Path
 from queue import SimpleQueue
 
 import pytest
-from faulty_directory import FaultyDirectory
-from history import CLUSTER, FOUNDING, SMALL, entropy
-from patience import WAIT_S
 from ticketing_server.driver.disk import real_directory
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.writer import Events, Writer
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
+
+from tests.patience import WAIT_S
+from tests.storage.faulty_directory import FaultyDirectory
+from tests.storage.history import CLUSTER, FOUNDING, SMALL, entropy
 
 
 class SlowDirectory(FaultyDirectory):

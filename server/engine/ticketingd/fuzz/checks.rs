@@ -17,7 +17,7 @@ use ticketingd::settings::Settings;
 
 const SECRET: &[u8] = b"the secret of the fuzzer";
 const MAC: std::ops::Range<usize> = 32..64;
-/// Stands between the certificates in an input. `tests/fuzz_seeds.py` uses it too.
+/// Stands between the certificates in an input. `seeds.py` uses it too.
 pub const NEXT: &[u8] = b"NEXT";
 
 /// Send bytes on a new connection, and return whether the server welcomed it.

@@ -1,0 +1,271 @@
+"""Tests who gets through ticketingd's admin port, and the port's settings."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED, AdminError
+from ticketing_server.admin.cli.over_grpc import OverGrpc
+from ticketing_server.admin.cli.target import Target
+from ticketing_server.admin.cli.transport import read_pems
+from ticketing_server.driver.environment import clean_environment
+from ticketing_server.settings.addresses import parse_address
+from ticketing_server.testing import Certificates, make_certificates
+
+from tests.patience import WAIT_S, eventually
+from tests.programs.admin.admin_daemon import PROTO, Daemon, Start, request
+from tests.programs.admin.test_online import SECRET, Capture, output, refusal
+
+pytestmark = pytest.mark.slow
+
+OTHER = "another-secret-of-administration"
+VARIABLE = {"TICKETING_ADMIN_SECRET": SECRET}
+
+
+@pytest.fixture
+def start(program: str) -> Iterator[Start]:
+    with ExitStack() as stack:
+        yield lambda **settings: stack.enter_context(Daemon(program, **settings))
+
+
+def logged(server: Daemon, pattern: str) -> None:
+    eventually(lambda: re.search(pattern, server.log), pattern)
+
+
+def tls(files: Certificates) -> dict[str, str]:
+    return {"admin_tls_cert": str(files.server_cert), "admin_tls_key": str(files.server_key)}
+
+
+def test_no_request_that_a_web_page_can_send_drains_the_server(start: Start) -> None:
+    server = start()
+    for status, data in (
+        (403, request("Drain", PROTO, "Origin: https://example.com")),
+        (403, request("Drain", PROTO, "origin: null")),
+        (403, request("Drain", "Origin: http://localhost", method="OPTIONS")),
+        (405, request("Drain", PROTO, method="GET")),
+        (415, request("Drain")),
+        (415, request("Drain", "Content-Type: text/plain")),
+        (415, request("Drain", "Content-Type: text/plain; application/proto")),
+        (415, request("Drain", "Content-Type: application/proto; a=b", "Content-Type: text/plain")),
+        (415, request("Drain", "Content-Type: application/x-www-form-urlencoded")),
+        (415, request("Drain", "Content-Type: application/json")),
+        (421, request("Drain", PROTO, "Host: example.com:5229")),
+        (421, request("Drain", PROTO, "Host: localhost.example.com")),
+        (421, request("Drain", PROTO, "Host: 127.0.0.1.example.com")),
+    ):
+        got, body = server.exchange(data)
+        assert (got, json.loads(body)["code"]) == (status, "permission_denied"), data
+    for host in ("LOCALHOST.:1", "127.0.0.1", "[::1]:5229", socket.gethostname()):
+        assert server.exchange(request("Status", PROTO, f"Host: {host}"))[0] == 200
+    log = "".join(server.log_lines)
+    assert log.count("admin_denied call=/ticketing.admin.v1.Admin/Drain peer=127.0.0.1:") == 13
+    assert "admin_call" not in log
+    assert not server.counters().draining
+    assert server.exchange(request("Drain", PROTO))[0] == 200
+    assert server.wait() == 0
+
+
+def test_the_secret_and_the_sizes_are_checked_before_the_body_arrives(start: Start) -> None:
+    server, bearer = start(env=VARIABLE), f"Authorization: bearer {SECRET}"
+    for code, data in (
+        ("unauthenticated", request("Drain", PROTO, "Content-Length: 9")),
+        ("unauthenticated", request("Drain", PROTO, bearer + "x", "Content-Length: 9")),
+        ("unauthenticated", request("Unknown", PROTO)),
+        ("unimplemented", request("Unknown", PROTO, bearer)),
+        ("resource_exhausted", request("Drain", PROTO, bearer, "Content-Length: 65537")),
+        ("invalid_argument", request("Drain", PROTO, bearer, "Transfer-Encoding: chunked")),
+        ("invalid_argument", request("Drain", PROTO, bearer, "Content-Length: 1") + b"\xff"),
+        ("invalid_argument", request("Drain", PROTO, bearer, "Long: " + "x" * 20_000)),
+    ):
+        assert json.loads(server.exchange(data)[1])["code"] == code, data
+    assert server.exchange(request("Drain", PROTO, bearer))[0] == 200
+    assert server.wait() == 0
+    assert server.log.count("admin_call") == 1
+    assert "caller=default@127.0.0.1:" in server.log
+    assert SECRET not in server.log
+
+
+def test_idle_connections_do_not_keep_an_operator_out(start: Start) -> None:
+    server = start(env=VARIABLE)
+    with ExitStack() as stack:
+        idle = [stack.enter_context(server.connect()) for _ in range(100)]
+        assert server.exchange(request("Status", PROTO))[0] == 401
+        idle[0].setblocking(False)
+        assert idle[0].recv(1) == b""
+
+
+@pytest.mark.parametrize("uses_tls", [False, True])
+def test_a_grpc_client_fails_and_the_log_says_why(
+    start: Start, tmp_path: Path, uses_tls: bool
+) -> None:
+    files = make_certificates(tmp_path)
+    server = start(**tls(files) if uses_tls else {})
+    target = Target(parse_address(server.at[1]), is_tls=uses_tls, ca=files.ca, timeout_s=WAIT_S)
+    client = OverGrpc(target, read_pems(target) if uses_tls else None)
+    with pytest.raises(AdminError, match="gRPC says"):
+        client.call("Drain", b"")
+    client.close()
+    logged(server, "admin_denied .*the caller uses gRPC")
+
+
+def test_only_the_servers_user_can_open_the_socket(
+    start: Start, tmp_path_factory: pytest.TempPathFactory, capsys: Capture
+) -> None:
+    path = tmp_path_factory.mktemp("unix") / "admin"
+    server = start(admin_listen=f"unix:{path}", **tls(make_certificates(path.parent)))
+    assert path.stat().st_mode & 0o777 == 0o600
+    logged(server, f"\n  admin      unix:{path}\n")
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(path))
+        connection.sendall(request("Status", PROTO, "Host: any.name"))
+        assert connection.recv(12) == b"HTTP/1.1 200"
+    output(capsys, "drain", *server.at)
+    assert server.wait() == 0
+    assert not path.exists()
+
+
+def test_certificates_name_the_caller_and_are_reloaded(
+    start: Start, tmp_path: Path, capsys: Capture
+) -> None:
+    def words(files: Certificates) -> tuple[str, ...]:
+        own = ("--tls-cert", str(files.client_cert), "--tls-key", str(files.client_key))
+        return *server.at, "--tls-ca", str(files.ca), *own
+
+    def expiries() -> dict[str, str]:
+        return dict(
+            re.findall(r'expiry_timestamp_seconds{use="(\w+)"} (\d+)', server.get("/metrics"))
+        )
+
+    for name in ("old", "new"):
+        (tmp_path / name).mkdir()
+    old, live = make_certificates(tmp_path / "old"), tmp_path / "live"
+    new = make_certificates(tmp_path / "new", valid_for=timedelta(days=90))
+    shutil.copytree(tmp_path / "old", live)
+    server = start(
+        admin_tls_cert=str(live / old.server_cert.name),
+        admin_tls_key=str(live / old.server_key.name),
+        admin_tls_client_ca=str(live / old.ca.name),
+        tls_cert=str(old.server_cert),
+        tls_key=str(old.server_key),
+    )
+    context = ssl.create_default_context(cafile=old.ca)
+    context.load_cert_chain(old.client_cert, old.client_key)
+    with context.wrap_socket(server.connect(), server_hostname="localhost") as connection:
+        connection.sendall(request("Status", PROTO, "Host: locks.example.com"))
+        assert connection.recv(12) == b"HTTP/1.1 200"
+    before = expiries()
+    assert set(before) == {"server", "admin", "admin_client_ca"}
+
+    (live / old.server_key.name).write_text("damaged")
+    server.send_signal(signal.SIGHUP)
+    logged(server, "reload_failed what=admin: --admin-tls-key")
+    assert 'reload_failing{file="admin-tls"} 1' in server.get("/metrics")
+    output(capsys, "status", *words(old))
+
+    shutil.copytree(tmp_path / "new", live, dirs_exist_ok=True)
+    server.send_signal(signal.SIGHUP)
+    logged(server, "reloaded what=admin\n")
+    assert {use for use, end in expiries().items() if end != before[use]} == set(before) - {
+        "server"
+    }
+    stale = words(Certificates(new.ca, new.ca, new.ca, old.client_cert, old.client_key))
+    assert refusal(capsys, NO_ANSWER, "drain", *stale).startswith("no TLS connection")
+    logged(server, "tls_failed")
+    output(capsys, "drain", *words(new))
+    assert server.wait() == 0
+    assert re.search(r"admin_call call=drain caller=\S.*@127.0.0.1:", server.log)
+
+
+def test_secrets_are_reloaded_but_never_shared_with_a_team(
+    start: Start, tmp_path: Path, capsys: Capture
+) -> None:
+    def write(name: str, text: str) -> str:
+        (tmp_path / name).write_text(text)
+        return str(tmp_path / name)
+
+    def reload(name: str, text: str, pattern: str) -> None:
+        write(name, text)
+        server.send_signal(signal.SIGHUP)
+        logged(server, pattern)
+
+    team = "the-secret-of-the-billing-team"
+    server = start(
+        admin_secret_file=write("admin", f"ops {SECRET}"),
+        secret_file=write("teams", f"billing {team}"),
+        access_file=write("rules", "billing billing/"),
+    )
+    status = ("status", *server.at, "--secret-file")
+    reload("admin", "short", "reload_failed what=admin: .*must have 16 to")
+    reload("admin", f"ops {team}", "reload_failed what=admin: .*would also open administration")
+    assert 'reload_failing{file="admin-secret-file"} 1' in server.get("/metrics")
+    output(capsys, *status, write("mine", SECRET))
+    assert "wrong secret" in refusal(capsys, REFUSED, *status, write("mine", team))
+    reload("admin", f"next {OTHER}", "reloaded what=admin names=next")
+    assert 'reload_failing{file="admin-secret-file"} 0' in server.get("/metrics")
+    output(capsys, *status, write("mine", OTHER))
+    assert "wrong secret" in refusal(capsys, REFUSED, *status, write("mine", SECRET))
+    reload("teams", f"billing {OTHER}", "reload_failed what=secrets: .*would also open admin")
+
+
+def test_the_port_is_closed_by_default(start: Start, tmp_path: Path) -> None:
+    server = start(admin_listen="off", admin_tls_cert=str(tmp_path / "missing"))
+    assert server.values("admin-listen") == []
+    logged(server, "--admin-tls-cert has no effect, because --admin-listen is off")
+
+
+@pytest.mark.parametrize(
+    ("words", "variables", "code", "said"),
+    [
+        (
+            "--admin-listen=0.0.0.0:0",
+            VARIABLE,
+            2,
+            "needs TLS (--admin-tls-cert, --admin-tls-key)\n",
+        ),
+        ("--admin-listen=0.0.0.0:0 --admin-tls-cert=a --admin-tls-key=b", {}, 2, "needs a secret"),
+        ("--admin-listen=0.0.0.0:0 --admin-tls-cert=a --admin-tls-key=b", VARIABLE, 0, "0.0.0.0:0"),
+        ("--admin-listen=[::1]:0 --admin-tls-key=b", {}, 2, "missing: --admin-tls-cert"),
+        ("--admin-secret-file=file", VARIABLE, 2, "are both set"),
+        ("", {"TICKETING_ADMIN_SECRET": f"{SECRET} b"}, 2, "ASCII characters without spaces"),
+        ("--access-file=file", {"TICKETING_SECRET": SECRET, **VARIABLE}, 2, "would also open"),
+        ("--check --admin-listen=unix:/nowhere/admin", {}, 3, "--admin-listen unix:/nowhere/admin"),
+        (
+            "--check --admin-listen=127.0.0.1:0 --admin-tls-cert=a --admin-tls-key=b",
+            {},
+            2,
+            "-cert: ",
+        ),
+        (
+            "--check --admin-listen=127.0.0.1:0 --access-file=file",
+            {"TICKETING_SECRET": SECRET},
+            0,
+            "can list and release all teams' tickets",
+        ),
+    ],
+)
+def test_settings(
+    program: str, tmp_path: Path, words: str, variables: dict[str, str], code: int, said: str
+) -> None:
+    (tmp_path / "file").write_text("default billing/\n")
+    done = subprocess.run(
+        [program, "--print-settings", "--listen=127.0.0.1:0", *words.split()],
+        env=clean_environment() | variables,
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=WAIT_S,
+    )
+    assert done.returncode == code
+    assert said in done.stdout + done.stderr
+    assert SECRET not in done.stdout + done.stderr

@@ -1,0 +1,171 @@
+"""Tests what the console's data and `ticketing-admin` say about shared keys and clients' names."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from struct import pack
+from typing import Any
+
+import pytest
+import ticketing.sync
+from ticketing_server.admin.cli import tables
+from ticketing_server.admin.cli.errors import REFUSED
+from ticketing_server.dispatcher import queries
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.testing import ServerThread
+
+from tests.plain_client import PlainClient
+from tests.programs.admin.test_online import Capture, output, refusal
+from tests.programs.console.test_actions import SECRET, post
+from tests.web.test_console_data import get
+
+READERS = 45
+
+
+@pytest.fixture
+def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServerThread]:
+    monkeypatch.setattr(queries, "LOOKS_PER_STEP", 2)
+    monkeypatch.setattr(queries, "INFOS_PER_STEP", 3)
+    (secret := tmp_path / "admin").write_text(SECRET)
+    secret.chmod(0o600)
+    with ServerThread(
+        admin_listen="127.0.0.1:0", admin_secret_file=str(secret), keepalive="1h"
+    ) as running:
+        monkeypatch.setenv("TICKETING_ADMIN_ADDRESS", running.values("admin-listen")[0])
+        monkeypatch.setenv("TICKETING_ADMIN_SECRET", SECRET)
+        yield running
+
+
+@pytest.fixture
+def tokens(server: ServerThread) -> Iterator[dict[str, list[int]]]:
+    """Interleave readers, a semaphore and locks, add two waiters, and return the tokens by key."""
+    with ExitStack() as stack:
+        web, late = (
+            stack.enter_context(ticketing.sync.connect(server.url, name=name))
+            for name in ("web", "請求 サービス")
+        )
+        tickets = [web.acquire_set(["a", "b"])]
+        for number in range(READERS - 1):
+            tickets.append(web.acquire("catalog", shared=True))
+            if number % 20 == 0:
+                tickets.append(web.acquire("converter", limit=5 - number // 20))
+                tickets.append(web.acquire(f"order/{number}"))
+        tickets.append(late.acquire("catalog", shared=True))
+        waiter = stack.enter_context(PlainClient(server.address, version=5))
+        waiter.acquire(b"catalog", wait_ms=c.WAIT_MS_FOREVER)
+        waiter.send(
+            c.OP_ACQUIRE_LIMITED, pack("!QIIH", 9, c.WAIT_MS_FOREVER, 60_000, 7) + b"catalog"
+        )
+        waiter.ping()
+        found: dict[str, list[int]] = {}
+        for ticket in tickets:
+            found.setdefault(ticket.keys[0], []).append(ticket.token)
+        yield found
+
+
+def limits(items: list[dict[str, Any]]) -> list[tuple[int | None, bool]]:
+    return [(item["limit"], item["shared"]) for item in items]
+
+
+@pytest.mark.parametrize("size", [1, 4, 100])
+def test_pages_list_every_holder_once(
+    tokens: dict[str, list[int]], capsys: Capture, size: int
+) -> None:
+    for words, expected in (
+        ((), sorted(token for held in tokens.values() for token in held)),
+        (("--key", "converter"), tokens["converter"]),
+    ):
+        listed, after = [], "0"
+        while after is not None:
+            asked = ("tickets", "--json", "--limit", str(size), "--after", after, *words)
+            page = json.loads(output(capsys, *asked))
+            assert 1 <= len(page["tickets"]) <= size
+            listed += [int(ticket["token"]) for ticket in page["tickets"]]
+            after = page["next_after"]
+        assert listed == expected
+
+
+@pytest.mark.usefixtures("tokens")
+def test_the_command_shows_limits_only_for_shared_keys(capsys: Capture) -> None:
+    assert "LIMIT" not in output(capsys, "tickets", "--key", "a")
+    assert re.search(r"請求 サービス;python.* shared  catalog\n$", output(capsys, "tickets"))
+    assert re.findall(r"(\w+) +catalog$", output(capsys, "waiters"), re.MULTILINE) == ["1", "7"]
+    held = json.loads(output(capsys, "tickets", "--json", "--limit", "3"))["tickets"]
+    assert limits(held) == [(1, False), (None, True), (5, False)]
+    status = output(capsys, "status")
+    assert re.search(
+        rf"^tickets +{READERS + 7}, of which {READERS + 3} are shared$", status, re.MULTILINE
+    )
+    assert re.search(r"^table version +2$", status, re.MULTILINE)
+
+
+def test_the_console_pages_a_keys_holders(
+    server: ServerThread, tokens: dict[str, list[int]]
+) -> None:
+    pages = [get(server, "key", key="catalog")]
+    while after := pages[-1]["holders_after"]:
+        pages.append(get(server, "key", key="catalog", holders_after=after))
+    assert [len(page["holders"]) for page in pages] == [20, 20, 5]
+    assert [int(one["token"]) for page in pages for one in page["holders"]] == tokens["catalog"]
+    assert int(pages[-1]["ticket"]["token"]) == tokens["catalog"][0]
+    assert limits(pages[0]["queue"]) == [(1, False), (7, False)]
+    assert get(server, "key", key="catalog", holders_after=2**70)["holders"] == []
+    rows = {row["key"]: row for row in get(server, "keys")["keys"]}
+    shown = [rows[key] for key in ("catalog", "converter", "a")]
+    assert [row["holder_count"] for row in shown] == [READERS, 3, 1]
+    assert limits(shown) == [(None, True), (3, False), (1, False)]
+    # This client holds only the key's newest ticket.
+    found = get(server, "keys", text="求 サ", client="求 サ")["keys"]
+    assert [row["key"] for row in found] == ["catalog"]
+
+
+def test_the_overview_begins_with_all_who_block_a_waiter(
+    server: ServerThread, tokens: dict[str, list[int]]
+) -> None:
+    def listed(limit: int) -> list[int]:
+        tickets, _ = server.call(lambda service: service.server.dispatcher.overview(limit))
+        return [ticket.token for ticket in tickets]
+
+    assert listed(10) == tokens["catalog"][:10]
+    assert sorted(listed(500)) == sorted(token for held in tokens.values() for token in held)
+
+
+def test_a_forced_release_ends_one_holder(
+    server: ServerThread, tokens: dict[str, list[int]], capsys: Capture
+) -> None:
+    first, second, third = tokens["converter"]
+    alone = refusal(capsys, REFUSED, "force-release", "converter", "0")
+    assert "has 3 holders, so give the token of the one to release" in alone
+    assert post(server, "release", key="converter", reason="r")[1].startswith("Give the ticket's")
+    for token in (first + 1, -1, 2**70):
+        status, text = post(server, "release", key="converter", token=token, reason="r")
+        assert status == 404
+        assert f"has 3 holders, but none with token {token}" in text
+    assert str(second) in output(capsys, "force-release", "converter", str(second))
+    assert post(server, "release", key="converter", token=third, reason="r")[0] == 200
+    assert [one["token"] for one in get(server, "key", key="converter")["holders"]] == [str(first)]
+
+
+@pytest.mark.parametrize(
+    ("label", "shown"),
+    [
+        ("müller café", "müller café"),
+        ("👩\u200d💻", "👩\u200d💻"),
+        ("a\u202eb", r"a\xe2\x80\xaeb"),
+        ("bill\u200ding", r"bill\xe2\x80\x8ding"),
+        ("a\u00ad\U000e0041", r"a\xc2\xad\xf3\xa0\x81\x81"),
+        ("a  10.0.0.1", r"a\x20 10.0.0.1"),
+        ("a\u00a0b", r"a\xc2\xa0b"),
+    ],
+)
+def test_a_name_is_readable_but_hides_nothing(label: str, shown: str) -> None:
+    assert tables.name(label) == shown
+
+
+def test_wide_names_keep_the_columns_aligned() -> None:
+    table = tables.align(("NAME", "KEYS"), [("請求書", "k"), ("e\u0301", "k")])
+    assert table == "NAME    KEYS\n請求書  k\ne\u0301       k\n"

@@ -1,0 +1,204 @@
+"""Tests that `--max-memory` bounds ticketingd's memory, and that freed memory is returned."""
+
+from __future__ import annotations
+
+import platform
+import random
+import re
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, suppress
+
+import pytest
+from ticketing_server.driver.environment import clean_environment
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.testing import ServerProcess
+
+from tests.programs.flood import (
+    WAIT_S,
+    Flooder,
+    acquire,
+    cancel,
+    frame,
+    long_keys,
+    memory_bytes,
+    share,
+)
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="it reads /proc, and needs glibc"),
+]
+
+MIB = 2**20
+MILLION = 1_000_000
+CAP = ("sh", "-c", f'ulimit -v {128 * 1024} && exec "$0" "$@"')
+Start = Callable[..., ServerProcess]
+Connect = Callable[[ServerProcess], Flooder]
+
+
+@pytest.fixture
+def start(program: str) -> Iterator[Start]:
+    with ExitStack() as stack:
+
+        def start(before: tuple[str, ...] = (), **settings: str) -> ServerProcess:
+            server = stack.enter_context(closing(ServerProcess(keepalive="1h", **settings)))
+            if "engine" not in settings:
+                server.program = [*before, program]
+            server.start()
+            return server
+
+        yield start
+
+
+@pytest.fixture
+def connect() -> Iterator[Connect]:
+    with ExitStack() as stack:
+        yield lambda server: stack.enter_context(closing(Flooder(server)))
+
+
+def metric(server: ServerProcess, name: str) -> float:
+    return float(server.get("/metrics").partition(f"\nticketing_{name} ")[2].split()[0])
+
+
+@pytest.mark.parametrize(
+    ("engine", "count", "is_shuffled"),
+    [("", MILLION, False), ("", MILLION // 4, True), ("native", MILLION // 4, True)],
+    ids=["ticketingd", "ticketingd-shuffled", "native-shuffled"],
+)
+def test_memory_is_returned_although_a_few_tickets_remain(
+    start: Start, connect: Connect, engine: str, count: int, is_shuffled: bool
+) -> None:
+    if engine:
+        pytest.importorskip("ticketing_engine")
+    server = start(engine=engine) if engine else start()
+    client, numbers = connect(server), list(range(count))
+    most_bytes = memory_bytes(server) + 12 * MIB if engine else 20_000_000
+    assert client.send(acquire(n, b"%d" % n) for n in numbers) == b"A" * count
+    assert client.send(acquire(count + n, b"%d" % n) for n in numbers) == b""
+    assert memory_bytes(server) > 3 * most_bytes / 2
+    staying = {0, 1, count // 3, count // 2, count - 2, count - 1}
+    if is_shuffled:
+        random.Random(1).shuffle(numbers)
+    for first in (count, 0):
+        client.send(cancel(first + n, b"%d" % n) for n in numbers if n not in staying)
+    assert metric(server, "tickets") == len(staying)
+    give_up_s = time.monotonic() + WAIT_S
+    while memory_bytes(server) >= most_bytes:
+        assert time.monotonic() < give_up_s, memory_bytes(server)
+        client.send([acquire(0, b"0")])
+        time.sleep(0.05)
+
+
+def wait_for_sets(client: Flooder) -> bytes:
+    """Wait for 16 long keys at a time. Each set has a key of the one before it."""
+    sets = (long_keys(n, 15) + long_keys(n - 1, 1) for n in range(1, 30_000))
+    return client.send(acquire(n, *keys) for n, keys in enumerate(sets))
+
+
+def share_keys(client: Flooder) -> bytes:
+    return client.send(share(10**6 + n, *long_keys(-n - 1, 1)) for n in range(30_000))
+
+
+def leave_long_queues_behind(client: Flooder) -> bytes:
+    """Make the queues of 16 keys long, and then leave one waiter in them."""
+
+    def requests() -> Iterator[bytes]:
+        for n in range(1, 2000):
+            keys = [b"gate", *(b"%d/%d" % (n, place) for place in range(15))]
+            yield from (acquire(100 * n + place, *keys) for place in range(33))
+            yield from (cancel(100 * n + place, b"gate") for place in range(32))
+
+    return client.send([acquire(0, b"gate"), *requests()])
+
+
+def test_a_full_table_fits(start: Start, connect: Connect) -> None:
+    server = start(CAP, max_memory="128MiB")
+    holder, attacker = connect(server), connect(server)
+    assert holder.send([acquire(1, b"quiet")]) == b"A"
+    assert b"B" in wait_for_sets(attacker)
+    assert b"B" in share_keys(attacker)
+    assert connect(server).send([acquire(1, b"new", wait_ms=0)]) == b"B"
+    assert holder.send([acquire(1, b"quiet"), cancel(1, b"quiet"), acquire(2, b"new")]) == b"ACA"
+    assert "warning settings" not in server.log
+
+
+def test_waiting_is_no_way_around_the_limit_on_held_keys(start: Start, connect: Connect) -> None:
+    server = start(max_memory="128MiB", max_held_keys="16", max_waiters="100")
+    client = connect(server)
+    held = {0: long_keys(0, 16)}
+    client.send([acquire(0, *held[0])])
+    for n in range(1, 200):
+        # The new set waits for one key of a ticket, and gets 15 free keys when that ticket ends.
+        oldest = min(held)
+        gates = held.pop(oldest)[1:3]
+        for number, gate in enumerate(gates, 2 * n):
+            if not client.send([acquire(number, gate, *long_keys(number, 15))]):
+                held[number] = long_keys(number, 15)
+        client.send([cancel(oldest, gates[0])])
+    assert 16 < metric(server, "held_keys") <= 16 + 100 + 2 * 16
+    assert "resource=waiters limit=100" in server.log
+
+
+def test_queues_that_were_long_cost_no_more(start: Start, connect: Connect) -> None:
+    server = start()
+    before = memory_bytes(server)
+    leave_long_queues_behind(connect(server))
+    assert memory_bytes(server) - before < 7680 * metric(server, 'waiters{state="attached"}')
+
+
+def test_clients_that_never_read_are_closed(start: Start, connect: Connect) -> None:
+    server = start(CAP, max_memory="128MiB")
+    holder = connect(server)
+    assert holder.send(share(n, b"k") for n in range(16)) == b"A" * 16
+    deaf = [connect(server) for _ in range(100)]
+    for client in deaf:
+        with suppress(ConnectionError):
+            client.socket.sendall(frame(c.OP_INSPECT, 1, b"k") * 5000)
+    give_up_s = time.monotonic() + WAIT_S
+    while metric(server, 'connections_closed_total{reason="slow_reader"}') < 90:
+        assert time.monotonic() < give_up_s
+        time.sleep(0.05)
+    assert holder.send([acquire(20, b"another key")]) == b"A"
+    assert metric(server, "tickets") == 17
+    assert f"limit_reached resource=buffered_bytes limit={4 * MIB}" in server.log
+    assert "the server's buffers are full" in server.log
+
+
+def check(program: str, words: str, before: tuple[str, ...] = ()) -> str:
+    command = [*before, program, "--listen=127.0.0.1:0", *words.split()]
+    done = subprocess.run(
+        command, env=clean_environment(), capture_output=True, text=True, timeout=WAIT_S
+    )
+    return done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("", "could make the server use 18GiB, but ulimit -v allows only 128MiB; set --max-mem"),
+        ("--max-memory=1GiB", "--max-memory is 1GiB, but ulimit -v allows only 128MiB"),
+        ("--max-memory=512", 'must be at least 128MiB (got "512", which is 512 bytes)'),
+        ("--max-memory=lots", 'must be a size such as 512MiB or 1GiB (got "lots")'),
+        ("--max-memory=128MiB --max-waiters=9000", "--max-waiters 9000 could need more memory"),
+        ("--max-memory=128MiB --max-handshakes=9000", "--max-handshakes 9000 could need more"),
+    ],
+)
+def test_messages_at_the_start(program: str, words: str, text: str) -> None:
+    assert text in check(program, f"--check {words}", CAP)
+
+
+@pytest.mark.parametrize(
+    ("words", "derived"),
+    [
+        ("--max-memory=1GiB", [8700, 40_000, 400_000]),
+        ("--max-memory=1GiB --max-connections=10", [55_000, 550_000]),
+        ("--max-memory=1GiB --max-waiters=1000000", [8700, 400_000]),
+        ("--max-memory=4GiB", [10_000, 340_000, MILLION]),
+        ("--max-memory=999999999999999TiB", [10_000, MILLION, MILLION]),
+    ],
+)
+def test_only_unset_limits_are_derived(program: str, words: str, derived: list[int]) -> None:
+    rows = re.findall(r" (\d+) +max-memory\n", check(program, f"--print-settings {words}"))
+    assert [int(limit) for limit in rows] == derived

@@ -1,0 +1,83 @@
+"""Tests `ticketing_oldest_ticket_age_seconds` on both servers, and in every mode.
+
+Each age is compared with the test's own clock readings around the grant and around the scrape.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import ticketing.sync
+from ticketing_server.testing import ServerProcess, free_ports, running_cluster
+
+from tests.programs.durable_servers import durable
+
+pytestmark = pytest.mark.slow
+
+HELD_S = 0.2
+
+
+def age_s(server: ServerProcess) -> float:
+    (text,) = re.findall(r"\nticketing_oldest_ticket_age_seconds (\S+)", server.get("/metrics"))
+    return float(text)
+
+
+@pytest.mark.parametrize("kind", ["python", "native", "durable", "ticketingd"])
+def test_the_age_counts_from_the_grant_of_the_oldest_ticket(
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str
+) -> None:
+    if kind == "native":
+        pytest.importorskip("ticketing_engine")
+    settings = {"durable": {"data_dir": str(tmp_path)}, "ticketingd": {}}.get(kind)
+    with closing(ServerProcess(**{"engine": kind} if settings is None else settings)) as server:
+        if kind == "ticketingd":
+            server.program = [request.getfixturevalue("program")]
+        server.start()
+        with ticketing.sync.connect(server.url) as client:
+            assert age_s(server) == 0
+            old = client.acquire("old")
+            time.sleep(HELD_S)
+            asked_s = time.monotonic()
+            young = client.acquire("young")
+            old.extend(60.0)
+            assert age_s(server) >= HELD_S
+            old.release()
+            assert 0 < age_s(server) <= time.monotonic() - asked_s
+            young.release()
+            assert age_s(server) == 0
+
+
+def test_the_age_survives_a_restart_without_the_downtime(
+    command: list[str], tmp_path: Path
+) -> None:
+    listen = f"127.0.0.1:{free_ports(1)[0]}"
+    with (
+        durable(command, tmp_path, listen=listen) as server,
+        ticketing.sync.connect(server.url, lease=600.0) as client,
+    ):
+        asked_s = time.monotonic()
+        ticket = client.acquire("key")
+        time.sleep(HELD_S)
+        ticket.extend(600.0)
+        server.kill()
+        time.sleep(HELD_S)
+        server.start()
+        ticket.extend(600.0)
+        assert HELD_S <= age_s(server) <= time.monotonic() - asked_s - HELD_S
+
+
+def test_the_age_survives_a_failover() -> None:
+    with running_cluster() as cluster, ticketing.sync.connect(cluster.url, lease=600.0) as client:
+        ticket = client.acquire("key")
+        time.sleep(HELD_S)
+        ticket.extend(600.0)
+        leader = cluster.leader()
+        before_s = age_s(cluster.nodes[leader])
+        ticket.extend(600.0)
+        cluster.kill(leader)
+        ticket.extend(600.0)
+        assert age_s(cluster.nodes[cluster.leader()]) >= before_s >= HELD_S

@@ -1,0 +1,134 @@
+"""Tests the console's actions and who is authorised to perform them."""
+
+from __future__ import annotations
+
+import asyncio
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+import pytest
+import ticketing.sync
+from ticketing_server.admin.service.console import ConsoleActions
+from ticketing_server.settings.secrets import Secret
+from ticketing_server.testing import ServerProcess, ServerThread, running_cluster
+from ticketing_server.web.site import Request
+
+from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.web.test_console_data import get
+
+SECRET = "secret-of-the-operators"
+
+
+def post(
+    server: ServerThread | ServerProcess,
+    name: str,
+    secret: str = SECRET,
+    origin: str | None = None,
+    **query: Any,
+) -> tuple[int, str]:
+    """Request an action as the console does, and return the response's status and body."""
+    host = urlsplit(server.http_url).netloc
+    headers = {"Authorization": f"Bearer {secret}", "Origin": origin or f"http://{host}"}
+    connection = HTTPConnection(host, timeout=WAIT_S)
+    connection.request("POST", f"/console/{name}?{urlencode(query)}", headers=headers)
+    answer = connection.getresponse()
+    text = answer.read().decode().strip()
+    connection.close()
+    return answer.status, text
+
+
+@pytest.fixture
+def secret_file(tmp_path: Path) -> str:
+    path = tmp_path / "admin"
+    path.write_text(f"ops {SECRET}\n")
+    path.chmod(0o600)
+    return str(path)
+
+
+def test_a_ticket_is_ended_with_its_token_and_a_reason(secret_file: str) -> None:
+    with (
+        ServerThread(admin_secret_file=secret_file) as server,
+        ticketing.sync.connect(server.url) as client,
+    ):
+        ticket = client.acquire("orders/42")  # Clients release unreferenced tickets.
+        token = ticket.token
+        asked = {"key": "orders/42", "token": token}
+        assert post(server, "release", **asked) == (400, "Give a reason of 1 to 200 characters.")
+        assert post(server, "release", **asked | {"token": token + 1}, reason="r")[0] == 404
+        assert post(server, "release", **asked | {"token": "x"}, reason="r")[0] == 400
+        assert server.counters().tickets == 1
+        answer = post(server, "release", **asked, reason="it hangs")
+        assert answer == (200, "The ticket for orders/42 has ended.")
+        assert server.counters().tickets == 0
+        line = [line for line in server.log_lines if " admin_call " in line][-1]
+        assert f"call=force_release caller=ops key=orders/42 token={token}" in line
+        assert 'reason="it hangs"' in line
+
+
+def test_only_the_console_with_a_secret_may_act(secret_file: str) -> None:
+    with ServerThread(admin_secret_file=secret_file) as server:
+        for secret in ("", "wrong"):
+            assert post(server, "drain", secret, reason="r")[0] == 401
+        for origin in ("http://evil.example", "null", "http://127.0.0.1:1", "http://["):
+            assert post(server, "drain", origin=origin, reason="r")[0] == 403
+        assert server.call(lambda service: service.stop_asked.is_set()) is False
+        assert any(" http_unauthorized path=/console/drain " in s for s in server.log_lines)
+        status, text = post(server, "transfer", reason="r")
+        assert (status, text) == (409, "this server doesn't belong to a cluster")
+
+
+def test_without_a_secret_actions_are_off_even_on_loopback() -> None:
+    with ServerThread() as server:
+        status, text = post(server, "drain", "", reason="r")
+    assert status == 403
+    assert "--admin-secret-file" in text
+
+
+def test_the_server_shuts_down(secret_file: str) -> None:
+    with ServerProcess(admin_secret_file=secret_file) as server:
+        assert post(server, "drain", reason="r") == (200, "The server is shutting down.")
+        assert server.process is not None
+        assert server.process.wait(WAIT_S) == 0
+
+
+@pytest.mark.slow
+def test_a_cluster_is_run_from_its_consoles(secret_file: str) -> None:
+    def leader_says(text: str) -> bool:
+        return text in get(cluster.nodes[cluster.leader()], "overview")["health"]["text"]
+
+    def at_leader(name: str, **query: Any) -> bool:
+        return post(cluster.nodes[cluster.leader()], name, **query, reason="r")[0] == 200
+
+    with (
+        running_cluster(http_host="localhost", admin_secret_file=secret_file) as cluster,
+        ticketing.sync.connect(cluster.url) as client,
+    ):
+        wait_until_ready(*cluster.nodes)
+        ticket = client.acquire("orders/42", lease=3_600)
+        asked = {"key": "orders/42", "token": ticket.token}
+        other = (cluster.leader(unanimous=True) + 1) % 3
+        status, text = post(cluster.nodes[other], "release", **asked, reason="r")
+        assert (status, text.startswith("only the leader can end tickets")) == (409, True)
+        assert not at_leader("transfer", slot=7)
+        eventually(lambda: at_leader("transfer", slot=other), "the transfer begins")
+        eventually(lambda: leader_says(f"All 3 nodes are up, and node {other} leads."), "it leads")
+        eventually(lambda: at_leader("release", **asked), "the ticket is ended")
+        assert get(cluster.nodes[other], "key", key="orders/42")["ticket"] is None
+        assert post(cluster.nodes[other], "drain", reason="r")[0] == 200
+        assert cluster.nodes[other].wait() == 0
+        eventually(lambda: leader_says(f"leads. Node {other} isn't connected."), "it is missed")
+
+
+def test_beyond_loopback_actions_need_tls() -> None:
+    actions = ConsoleActions(None, (Secret("ops", SECRET.encode()),))  # type: ignore[arg-type]
+    headers = {
+        "host": "10.0.0.1:5228",
+        "origin": "http://10.0.0.1:5228",
+        "authorization": f"Bearer {SECRET}",
+    }
+    request = Request("POST", "/console/drain?reason=r", headers, is_local=False)
+    answer = asyncio.run(actions.answer("drain", request))
+    assert answer.status == 403
+    assert b"TLS" in answer.body

@@ -1,0 +1,187 @@
+"""Tests both durable servers with restarts, snapshots, and disks that fill, fail or hang."""
+
+from __future__ import annotations
+
+import select
+import signal
+import time
+from contextlib import AbstractContextManager, closing
+from pathlib import Path
+
+import pytest
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.testing import ServerProcess
+
+from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.plain_client import PlainClient
+from tests.programs.durable_servers import (
+    FILLER,
+    LARGE_TABLE_SETS,
+    answer,
+    durable,
+    gauge,
+    make_table_large,
+)
+from tests.programs.flood import HOUR_MS, Flooder, acquire, release
+from tests.programs.refusals import injected
+
+pytestmark = pytest.mark.slow
+
+
+def syncs(server: ServerProcess, fault: str) -> AbstractContextManager[None]:
+    return injected(server.pid, "fsync,fdatasync", fault)
+
+
+def test_nothing_is_answered_before_it_is_on_disk(command: list[str], tmp_path: Path) -> None:
+    with (
+        durable(command, tmp_path) as server,
+        PlainClient(server.address) as holder,
+        PlainClient(server.address, client_id=2) as waiter,
+        PlainClient(server.address, client_id=3) as newcomer,
+    ):
+        token = holder.hold(b"key", HOUR_MS)
+        waiter.acquire(b"key", HOUR_MS)
+        eventually(lambda: gauge(server, "waiters") == 1, "the waiter is queued")
+        with syncs(server, "delay_enter=600s"):
+            holder.socket.sendall(release(9, token, b"key"))
+            newcomer.acquire(b"free")
+            eventually(lambda: "has not finished a write after" in server.log, "it is logged")
+            assert not select.select([holder.socket, waiter.socket, newcomer.socket], [], [], 0)[0]
+            assert server.get("/healthz", WAIT_S)
+        assert holder.read_frame()[0] == c.REPLY_RELEASED
+        assert waiter.read_frame()[0] == newcomer.read_frame()[0] == c.REPLY_GRANTED
+        wait_until_ready(server)
+
+
+def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(
+    program: str, tmp_path: Path
+) -> None:
+    with durable([program], tmp_path) as server, PlainClient(server.address) as client:
+        client.hold(b"key", HOUR_MS)
+        with syncs(server, "delay_enter=600s"):
+            client.acquire(b"other")
+            eventually(lambda: "has not finished a write after" in server.log, "it is logged")
+            server.send_signal(signal.SIGTERM)
+            eventually(lambda: "a write has hung for 5 s" in server.log, "it gives up")
+        assert server.wait() == 0
+        assert c.REPLY_GRANTED not in dict(iter(client.read_frame, (0, b"")))
+        server.start()
+        assert answer(server, b"key") == c.REPLY_TIMED_OUT
+
+
+@pytest.mark.parametrize(("error", "text"), [("EIO", "Input/output"), ("ENOSPC", "No space left")])
+def test_a_failed_sync_is_never_tried_again(
+    error: str, text: str, command: list[str], tmp_path: Path
+) -> None:
+    with durable(command, tmp_path) as server, PlainClient(server.address) as client:
+        client.hold(b"key", HOUR_MS)
+        with syncs(server, f"error={error}:when=1"):
+            client.acquire(b"other")
+            assert client.read_frame() == (0, b"")
+            assert server.wait() == 5
+        assert f"{tmp_path} can't be written: {text}" in server.log
+        server.start()
+        assert answer(server, b"key") == c.REPLY_TIMED_OUT
+
+
+def grow_until_snapshot(server: ServerProcess, path: Path) -> Path:
+    """Fill the log until a new snapshot has replaced the old one, and return its file."""
+    old, give_up_s = set(path.glob("snapshot-*")), time.monotonic() + 3 * WAIT_S
+    with closing(Flooder(server)) as client:
+        while set(path.glob("snapshot-*")) <= old:
+            assert time.monotonic() < give_up_s, "a snapshot is begun"
+            client.send(FILLER)
+    eventually(lambda: gauge(server, "snapshot_duration_seconds_count") > 0, "it is stored")
+    (file,) = path.glob("snapshot-*")
+    return file
+
+
+@pytest.mark.parametrize("is_large", [False, True], ids=["small", "large"])
+def test_a_snapshot_replaces_the_log(is_large: bool, program: str, tmp_path: Path) -> None:
+    with durable([program], tmp_path) as server:
+        if is_large:
+            make_table_large(server)
+        # The second snapshot builds on the first.
+        for key in (b"first", b"second"):
+            assert answer(server, key) == c.REPLY_GRANTED
+            grow_until_snapshot(server, tmp_path)
+            assert not (tmp_path / "wal-000000000001").exists()
+            server.kill()
+            server.start()
+        assert "snapshot_failed" not in server.log
+        for command in ([program], ServerProcess.command()):
+            assert server.terminate() == 0
+            server.program = command
+            server.start()
+            assert answer(server, b"first") == answer(server, b"second") == c.REPLY_TIMED_OUT
+            assert gauge(server, "tickets") == 3 + is_large * LARGE_TABLE_SETS
+
+
+def test_a_damaged_snapshot_is_replaced_from_memory(program: str, tmp_path: Path) -> None:
+    with durable([program], tmp_path) as server:
+        make_table_large(server)
+        file = grow_until_snapshot(server, tmp_path)
+        server.terminate()
+        server.start()
+        file.write_bytes(file.read_bytes()[::-1])
+        grow_until_snapshot(server, tmp_path)
+        assert "a new snapshot is made from memory; check the disk" in server.log
+        server.kill()
+        server.start()
+        assert answer(server, b"0/0") == c.REPLY_TIMED_OUT
+        assert gauge(server, "tickets") == 1 + LARGE_TABLE_SETS
+
+
+@pytest.mark.parametrize("grace", ["1h", "1ms"])
+def test_a_waiter_keeps_its_place_for_the_failover_grace(
+    grace: str, command: list[str], tmp_path: Path
+) -> None:
+    with durable(command, tmp_path, failover_grace=grace) as server:
+        with (
+            PlainClient(server.address) as holder,
+            PlainClient(server.address, client_id=2) as first,
+        ):
+            token = holder.hold(b"key", HOUR_MS)
+            first.acquire(b"key", HOUR_MS)
+            eventually(lambda: gauge(server, "waiters") == 1, "the waiter is queued")
+            server.kill()
+        server.start()
+        state = "held_back" if grace == "1h" else "detached"
+        eventually(lambda: gauge(server, f'waiters{{state="{state}"}}') == 1, f"it is {state}")
+        with PlainClient(server.address, client_id=3) as other:
+            other.socket.sendall(release(9, token, b"key"))
+            assert other.read_frame()[0] == c.REPLY_RELEASED
+            other.acquire(b"key")
+            assert other.read_frame()[0] == (
+                c.REPLY_TIMED_OUT if grace == "1h" else c.REPLY_GRANTED
+            )
+        if grace == "1h":
+            with PlainClient(server.address, hello=False) as first:
+                assert first.say_hello("", "test;python/0", 2, number=2)[0] == c.REPLY_WELCOME
+                assert first.hold(b"key") > token
+
+
+def test_sigterm_keeps_tickets_and_waiters(command: list[str], tmp_path: Path) -> None:
+    with durable(command, tmp_path, reattach_grace="1h") as server:
+        with closing(Flooder(server)) as client:
+            assert client.send([acquire(1, b"key"), acquire(2, b"key")]) == b"A"
+            server.send_signal(signal.SIGTERM)
+        assert server.wait() == 0
+        server.start()
+        assert answer(server, b"key") == c.REPLY_TIMED_OUT
+        assert (gauge(server, "tickets"), gauge(server, "waiters")) == (1, 1)
+        assert not list(tmp_path.glob("torn*"))
+
+
+def test_with_too_many_held_keys_no_waiter_may_add_one(command: list[str], tmp_path: Path) -> None:
+    with durable(command, tmp_path) as server, closing(Flooder(server)) as client:
+        assert client.send(acquire(1 + key, b"%d" % key) for key in range(3)) == b"AAA"
+    with (
+        durable(command, tmp_path, max_memory="256MiB", max_held_keys="2") as server,
+        closing(Flooder(server)) as client,
+    ):
+        adds_key = acquire(1, b"0", b"new", wait_ms=0)
+        eventually(lambda: client.send([adds_key]) == b"B", "the server notices")
+        assert client.send([acquire(2, b"0"), acquire(3, b"1", b"2")]) == b""
+        assert client.send([acquire(4, b"0", b"new"), acquire(5, b"new")]) == b"BB"
+        assert (gauge(server, "tickets"), gauge(server, "waiters")) == (3, 2)

@@ -1,0 +1,147 @@
+"""A peer in slot 1 that a test steers frame by frame, beside a real node of either program."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import threading
+from collections import deque
+from contextlib import ExitStack, closing, suppress
+from itertools import count
+from pathlib import Path
+
+from ticketing_server.peers import frames
+from ticketing_server.peers.handshake import BULK, CONTROL, NONCE_BYTES, Handshake, Hello
+from ticketing_server.peers.messages import CardExtras
+from ticketing_server.protocol.limits import TABLE_VERSION
+from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
+from ticketing_server.testing import ServerProcess, free_ports
+
+from tests.patience import WAIT_S, eventually
+
+SECRET = "the-cluster-secret-of-these-tests"
+CARD = Hello(
+    0, 0, b"", 11, 1, 1, 3, True, b"", b"127.0.0.1:1", (1, TABLE_VERSION),
+    extras=CardExtras(is_alone=False),
+)  # fmt: skip
+_PING_S = 0.1
+_numbers = count(1)
+
+
+class Connection:
+    """One connection to the node. After its handshake, it sends pings until `is_silent` is set."""
+
+    def __init__(self, sock: socket.socket, handshake: Handshake) -> None:
+        sock.settimeout(WAIT_S)
+        self.socket, self.handshake = sock, handshake
+        self.is_silent = threading.Event()
+        self._reader = frames.FrameReader(frames.FRAME_BYTES_MAX)
+        self._frames: deque[frames.Frame] = deque()
+        self._sending = threading.Lock()
+        self.send(handshake.begin())
+
+    def shake_hands(self) -> Connection:
+        while not self.handshake.is_done:
+            self.send(self.handshake.receive(self.read()))
+        threading.Thread(target=self._ping, daemon=True).start()
+        return self
+
+    def _ping(self) -> None:
+        with suppress(OSError):
+            while not self.is_silent.wait(_PING_S):
+                with self._sending:
+                    if not self.is_silent.is_set():
+                        self.socket.sendall(frames.frame(frames.PING))
+
+    def send(self, data: bytes) -> None:
+        with self._sending:
+            self.socket.sendall(data)
+
+    def read(self, kind: int | None = None) -> frames.Frame:
+        """Return the next frame, or the next of a kind. Raise ConnectionError at the end."""
+        for _ in range(int(10 * WAIT_S)):  # A node sends a few frames per second by itself.
+            while not self._frames:
+                if not (data := self.socket.recv(1 << 16)):
+                    raise ConnectionError("the node has closed the connection")
+                self._frames.extend(self._reader.feed(data))
+            if kind in (None, (frame := self._frames.popleft()).kind):
+                return frame
+        raise TimeoutError(f"no frame of kind {kind} has arrived")
+
+    def echo(self) -> None:
+        """Check that the node answers."""
+        body = next(_numbers).to_bytes(8) + bytes(8)
+        self.send(frames.frame(frames.ECHO, body))
+        assert self.read(frames.ECHO_REPLY).body == body
+
+    def wait_until_closed(self) -> None:
+        with suppress(ConnectionError):
+            self.read(kind=-1)
+
+    def close(self) -> None:
+        self.is_silent.set()
+        self.socket.close()
+
+
+class Beside:
+    """A node that isn't started yet. In slot 0 it dials the peer, and in slot 2 it is dialled."""
+
+    def __init__(
+        self, stack: ExitStack, command: list[str], folder: Path, slot: int, host: str = "127.0.0.1"
+    ) -> None:
+        self._stack, self.slot = stack, slot
+        ports = free_ports(6)
+        self.address, self.client_address = (
+            ("127.0.0.1", ports[slot]),
+            f"127.0.0.1:{ports[slot + 3]}",
+        )
+        self.listener = stack.enter_context(socket.socket())
+        self.listener.bind(("127.0.0.1", ports[1]))
+        self.listener.settimeout(WAIT_S)
+        hosts = ("127.0.0.1", host, "127.0.0.1")
+        self.members = ",".join(f"{hosts[n]}:{ports[n]}/127.0.0.1:{ports[n + 3]}" for n in range(3))
+        self.data = folder / "data"
+        self.exit_code = 0
+        """What the test expects in the end."""
+        self.node = ServerProcess(
+            env={CLUSTER_SECRET_ENV: SECRET}, cluster=self.members, slot=str(slot),
+            data_dir=str(self.data),
+        )  # fmt: skip
+        self.node.program = command
+        stack.enter_context(closing(self.node))
+        stack.callback(lambda: print(self.node.log))  # pytest shows it if the test fails.
+
+    def connect(self) -> socket.socket:
+        return self._stack.enter_context(socket.create_connection(self.address, WAIT_S))
+
+    def open(self, channel: int, pair: int = 0, secret: str = SECRET, **card) -> Connection:
+        """Dial the node or let it dial, and begin a handshake. `card` changes the peer's card."""
+
+        def hello(channel: int, pair: int) -> Hello:
+            nonce = os.urandom(NONCE_BYTES)
+            return CARD._replace(channel=channel, pair=pair, nonce=nonce, **card)
+
+        if self.slot == 0:
+            self.listener.listen()
+            sock, dialed = self.listener.accept()[0], None
+        else:
+            sock, dialed = self.connect(), (channel, pair, self.slot)
+        handshake = Handshake(hello, [secret.encode()], dialed=dialed)
+        return self._stack.enter_context(closing(Connection(sock, handshake)))
+
+    def pair(self, **card) -> tuple[Connection, Connection]:
+        """Return the control and the bulk connection, once the node has admitted them."""
+        pair = next(_numbers)
+        ends = [self.open(channel, pair, **card).shake_hands() for channel in (CONTROL, BULK)]
+        control, bulk = sorted(ends, key=lambda end: end.handshake.peer.channel != CONTROL)
+        control.echo()
+        return control, bulk
+
+    def lines(self, event: str, text: str = "") -> list[str]:
+        return [
+            s for s in self.node.log.splitlines() if re.search(f" {event}[ :]", s) and text in s
+        ]
+
+    def logs(self, event: str, text: str = "") -> None:
+        eventually(lambda: self.lines(event, text), f"the node logs {event}: {text}")

@@ -1,0 +1,166 @@
+"""Tests how a node of either program reaches its peers through DNS and TLS."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
+from ticketing_server.testing import Certificates, ServerProcess, make_certificates
+
+from tests.patience import eventually
+from tests.programs.hand_made_peer import SECRET, Beside
+from tests.programs.system_faults import HANG, SystemFaults
+
+pytestmark = pytest.mark.slow
+
+NAME = "b.example"
+FAILED = f"the DNS look-up of {NAME} failed: Temporary failure in name resolution"
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as opened:
+        yield opened
+
+
+@pytest.fixture
+def named(stack: ExitStack, command: list[str], tmp_path: Path) -> Beside:
+    """A node that knows its peer only as `NAME`."""
+    return Beside(stack, command, tmp_path, 0, NAME)
+
+
+@pytest.fixture
+def dns(named: Beside, tmp_path: Path) -> SystemFaults:
+    faults = SystemFaults(tmp_path / "faults", named.node)
+    faults.resolve(NAME, "127.0.0.1")
+    return faults
+
+
+def test_a_look_up_may_take_longer_than_dialling(named: Beside, dns: SystemFaults) -> None:
+    dns.resolve(NAME, HANG)
+    named.node.start()
+    named.logs("peer_dns", f"look-up of {NAME} is taking over 1 s; check the name servers")
+    assert dns.look_ups().count(NAME) == 1
+    dns.resolve(NAME, "127.0.0.1")
+    named.pair()
+
+
+def test_a_look_up_that_hangs_delays_neither_dialling_nor_stopping(
+    named: Beside, dns: SystemFaults
+) -> None:
+    named.listener.listen()
+    named.node.start()
+    control, _ = named.pair()
+    dns.resolve(NAME, HANG)
+    before = len(dns.look_ups())
+    for _ in range(3):
+        control.close()
+        control, _ = named.pair()
+    # The node has also been dialling slot 2, whose address needs no look-up.
+    assert dns.look_ups()[before:] == [NAME]
+    assert named.node.terminate() == 0
+
+
+def test_the_last_address_is_used_if_look_ups_fail(named: Beside, dns: SystemFaults) -> None:
+    named.node.start()
+    control, _ = named.pair()
+    dns.resolve(NAME)
+    control.close()
+    named.pair()
+    named.logs("peer_dns", f"{FAILED}; using the last answer, 127.0.0.1")
+
+
+def test_a_name_that_never_resolved_is_logged_once_and_tried_again(
+    named: Beside, dns: SystemFaults
+) -> None:
+    dns.resolve(NAME)
+    named.node.start()
+    eventually(lambda: dns.look_ups().count(NAME) > 3, "it tries again")
+    dns.resolve(NAME, "127.0.0.1")
+    named.pair()
+    named.logs("peer_up")
+    assert len(named.lines("peer_unreachable", FAILED)) == 1
+
+
+@pytest.mark.parametrize("is_slow", [False, True])
+def test_a_changed_record_is_followed_to_each_of_its_addresses(
+    is_slow: bool, named: Beside, dns: SystemFaults
+) -> None:
+    dns.resolve(NAME, "127.0.0.2")
+    named.node.start()
+    named.logs("peer_unreachable", "slot=1")
+    if is_slow:
+        dns.resolve(NAME, HANG)
+        named.logs("peer_dns")
+    dns.resolve(NAME, "127.0.0.2", "127.0.0.1", "127.0.0.3")
+    named.pair()
+
+
+def tls_flags(own: Certificates, trusted: Certificates) -> list[str]:
+    files = {"cert": own.server_cert, "key": own.server_key, "ca": trusted.ca}
+    return [f"--peer-tls-{name}={path}" for name, path in files.items()]
+
+
+def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> ServerProcess:
+    """Start a real node in slot 1."""
+    beside.listener.close()
+    peer = ServerProcess(
+        env={CLUSTER_SECRET_ENV: SECRET}, cluster=beside.members.replace(NAME, "127.0.0.1"),
+        slot="1", data_dir=str(beside.data.with_name("peer")),
+    )  # fmt: skip
+    peer.arguments = arguments
+    stack.enter_context(closing(peer)).start()
+    return peer
+
+
+def test_a_certificate_must_contain_the_name_not_its_address(
+    stack: ExitStack, named: Beside, dns: SystemFaults, tmp_path: Path
+) -> None:
+    files = make_certificates(tmp_path)
+    dns.resolve(NAME, "127.0.0.1", "127.0.0.2")
+    named.node.arguments = tls_flags(files, files)
+    python_peer(stack, named, tls_flags(files, files))
+    named.node.start()
+    named.logs("peer_unreachable", "the certificate was rejected")
+    assert all(
+        NAME in line.partition("rejected")[2]
+        for line in named.lines("peer_unreachable", "rejected")
+    )
+    # Nobody listens in slot 2, and TLS is not blamed for that.
+    named.logs("peer_unreachable", "slot=2")
+    assert not any("TLS" in line for line in named.lines("peer_unreachable", "slot=2"))
+    assert not named.lines("peer_up")
+
+
+@pytest.mark.parametrize(
+    ("slot", "own", "theirs", "event", "text"),
+    [
+        (0, "good", "good", "peer_up", ""),
+        (2, "good", "good", "peer_up", ""),
+        (0, "good", "foreign", "peer_unreachable", "the certificate was rejected"),
+        (2, "good", "foreign", "peer_refused", "the certificate was rejected"),
+        (0, "good", "none", "peer_unreachable", "the TLS handshake failed"),
+        (2, "good", "none", "peer_refused", "the TLS handshake failed"),
+        (0, "none", "good", "peer_unreachable", "during the handshake"),
+        (2, "none", "good", "peer_refused", "the peer uses TLS, but this node has no"),
+    ],
+)
+def test_tls_needs_one_authority_at_both_ends(
+    slot: int, own: str, theirs: str, event: str, text: str, stack: ExitStack, command: list[str],
+    tmp_path: Path,
+) -> None:  # fmt: skip
+    (tmp_path / "foreign").mkdir()
+    good, foreign = make_certificates(tmp_path), make_certificates(tmp_path / "foreign")
+    flags = {"none": [], "good": tls_flags(good, good), "foreign": tls_flags(foreign, good)}
+    beside = Beside(stack, command, tmp_path, slot)
+    beside.node.arguments = flags[own]
+    peer = python_peer(stack, beside, flags[theirs])
+    beside.node.start()
+    beside.logs(event, text)
+    said = "peer_up" if event == "peer_up" else " peer_.*(TLS|handshake)"
+    eventually(lambda: re.search(said, peer.log), "the peer logs it too")
+    assert bool(beside.lines("peer_up")) == (event == "peer_up")

@@ -1,0 +1,155 @@
+"""Tests server processes and `ticketing-admin` while a name server is silent."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+import ticketing.sync
+from ticketing_server.testing import ServerProcess, make_certificates, start_together
+
+from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.programs.system_faults import HANG, SystemFaults
+
+SECRET = "0123456789abcdef0123456789abcdef"
+
+
+@pytest.mark.parametrize("setting", ["listen", "http_listen", "admin_listen", "peer_listen"])
+def test_sigterm_ends_a_server_that_waits_for_its_own_name(setting: str, tmp_path: Path) -> None:
+    secret_file = tmp_path / "admin-secret"
+    secret_file.write_text(SECRET[::-1])
+    secret_file.chmod(0o600)
+    files = make_certificates(tmp_path)
+    settings = {
+        "admin_listen": "127.0.0.1:0", "admin_secret_file": str(secret_file),
+        "admin_tls_cert": str(files.server_cert), "admin_tls_key": str(files.server_key),
+        setting: "a.example:0",
+    }  # fmt: skip
+    if setting == "peer_listen":
+        members = ",".join(f"127.0.0.1:{port}/127.0.0.1:{port + 3}" for port in (1, 2, 3))
+        settings |= {"cluster": members, "slot": "2", "data_dir": str(tmp_path / "data")}
+    env = {"TICKETING_CLUSTER_SECRET": SECRET * 2} if "cluster" in settings else {}
+    with closing(ServerProcess(SECRET, env, restart_grace="0", **settings)) as server:
+        faults = SystemFaults(tmp_path / "faults", server)
+        faults.resolve("a.example", HANG)
+        server.begin()
+        eventually(lambda: "a.example" in faults.look_ups() or not server.alive, "it asks DNS")
+        assert server.terminate() == 0, server.log
+        assert "DNS" in server.log
+
+
+class NameServers:
+    """A silent name server, and after it one that answers from `records`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.records = {f"{name}.example": f"127.0.1.{n}" for n, name in enumerate("abc", 1)}
+        self._silent, self._second = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))
+        self._silent.bind(("127.0.0.2", 53))
+        self._second.bind(("127.0.0.3", 53))
+        self.conf = folder / "resolv.conf"
+        self.conf.write_text("nameserver 127.0.0.2\nnameserver 127.0.0.3\n")
+        subprocess.run(["mount", "--bind", self.conf, "/etc/resolv.conf"], check=True)
+        threading.Thread(target=self._answer, daemon=True).start()
+
+    def _answer(self) -> None:
+        while True:
+            query, sender = self._second.recvfrom(512)
+            labels, at = [], 12
+            while size := query[at]:
+                labels.append(query[at + 1 : at + 1 + size].decode())
+                at += 1 + size
+            host = self.records.get(".".join(labels).lower())
+            record = b""
+            if host and query[at + 1 : at + 3] == b"\0\1":
+                # An A record for the name in the question, with a time to live of 0.
+                record = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4" + socket.inet_aton(host)
+            header = query[:2] + bytes((0x81, 0x80, 0, 1, 0, bool(record), 0, 0, 0, 0))
+            self._second.sendto(header + query[12 : at + 5] + record, sender)
+
+
+def _node(program: list[str], folder: Path, slot: int, host: str) -> ServerProcess:
+    cluster = ",".join(
+        f"{name}.example:5226/127.0.0.1:{6000 + number}" for number, name in enumerate("abc")
+    )
+    node = ServerProcess(
+        SECRET, env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]}, cluster=cluster, slot=str(slot),
+        listen=f"127.0.0.1:{6000 + slot}", peer_listen=f"{host}:5226",
+        data_dir=str(folder / str(slot)),
+    )  # fmt: skip
+    node.program = program
+    return node
+
+
+def _expect_a_grant() -> None:
+    url = "ticketing://127.0.0.1:6000,127.0.0.1:6001,127.0.0.1:6002"
+    with ticketing.sync.connect(url, secret=SECRET) as client:
+        client.acquire("key", wait_timeout=WAIT_S).release()
+
+
+def _run_cluster(folder: Path, program: list[str]) -> None:
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    dns = NameServers(folder)
+    with ExitStack() as stack:
+        a, b, c, moved = (
+            stack.enter_context(closing(_node(program, folder, slot, host)))
+            for slot, host in (
+                *enumerate(("a.example", "127.0.1.2", "127.0.1.3")),
+                (2, "127.0.1.9"),
+            )
+        )
+        start_together((a, b, c))
+        wait_until_ready(a, b, c)
+        assert "the DNS look-up of b.example is taking over 1 s" in a.log
+
+        # A restarted node rejoins, so the cluster survives the loss of another.
+        assert a.terminate() == 0
+        a.start()
+        wait_until_ready(a)
+        assert c.terminate() == 0
+        _expect_a_grant()
+
+        dns.records["c.example"] = "127.0.1.9"
+        moved.start()
+        wait_until_ready(moved)
+        eventually(lambda: a.log.count("peer_up") >= 5, "the first node finds the moved node")
+
+        # From now on, a look-up takes five minutes, which is longer than `terminate` waits.
+        dns.conf.write_text("nameserver 127.0.0.2\n" * 2 + "options timeout:30 attempts:5\n")
+        assert b.terminate() == 0
+        b.start()
+        assert moved.terminate() == 0
+        wait_until_ready(a, b)
+        _expect_a_grant()
+        assert (a.terminate(), b.terminate()) == (0, 0)
+
+    admin = [Path(sys.executable).with_name("ticketing-admin"), "--address", "a.example:5229"]
+    done = subprocess.run(
+        [*admin, "--timeout", "1s", "status"], capture_output=True, text=True, timeout=WAIT_S
+    )
+    assert "DNS" in done.stderr, done.stderr
+
+
+@pytest.mark.slow
+def test_a_cluster_works_although_the_first_name_server_is_silent(tmp_path: Path) -> None:
+    unshare = ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
+    if (
+        sys.platform != "linux"
+        or os.geteuid() != 0
+        or not all(map(shutil.which, ("unshare", "ip")))
+    ):
+        pytest.skip("namespaces require Linux, root, and the programs unshare and ip")
+    if subprocess.run([*unshare, "true"], check=False).returncode:
+        pytest.skip("this system doesn't allow new namespaces")
+    inside = [sys.executable, __file__, tmp_path, *ServerProcess.command()]
+    subprocess.run([*unshare, *inside], timeout=5 * WAIT_S, check=True)
+
+
+if __name__ == "__main__":
+    _run_cluster(Path(sys.argv[1]), sys.argv[2:])

@@ -1,0 +1,243 @@
+"""Tests that what each release stored still opens, and that its names still exist."""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+import tarfile
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+pytest.importorskip("grpc", reason="the admin extra is not installed")
+pytest.importorskip("ticketing", reason="the Python client is not installed")
+
+import ticketing.sync
+from ticketing_server.admin.cli.command import main as admin
+from ticketing_server.testing import (
+    START_TIMEOUT_S,
+    ClusterProcesses,
+    ServerProcess,
+    start_together,
+)
+
+from tests.patience import eventually
+from tools.release import names as released_names
+from tools.release.fixtures import (
+    BY_TICKETINGD,
+    FIXTURES,
+    PAUSE_S,
+    SECRETS,
+    SETTINGS,
+    STOP_FILES,
+    WITHOUT_SHARING,
+    WITHOUT_STOP_FILES,
+    WITHOUT_SUCCESSION,
+    access_settings,
+    contents,
+    secret_of,
+)
+from tools.released import COMMITS
+
+WRITERS = (*COMMITS, *BY_TICKETINGD)
+"""The folders of fixtures. The tests treat each like a commit."""
+EXPECTED = {
+    commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
+}
+WITH_SUCCESSION = [commit for commit in WRITERS if commit not in WITHOUT_SUCCESSION]
+WITH_STOP_FILES = [commit for commit in WRITERS if commit not in WITHOUT_STOP_FILES]
+
+
+@pytest.fixture(params=WRITERS)
+def commit(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture(params=["python", "native"])
+def settings(
+    request: pytest.FixtureRequest, commit: str, tmp_path_factory: pytest.TempPathFactory
+) -> dict[str, Any]:
+    if request.param == "native":
+        pytest.importorskip("ticketing_engine", reason="the compiled lock table is not installed")
+    return (
+        SETTINGS
+        | access_settings(commit, tmp_path_factory.mktemp("access"))
+        | {"engine": request.param}
+    )
+
+
+def unpack(commit: str, name: str, folder: Path, directories: int) -> None:
+    archive = FIXTURES / commit / f"{name}.tar.gz"
+    with tarfile.open(archive) as opened:
+        assert sum("/snapshot-" in each for each in opened.getnames()) == directories
+    subprocess.run(["tar", "--no-same-owner", "-xzf", archive, "-C", folder], check=True)
+
+
+def expect(commit: str, name: str, url: str, leader: Callable[[], ServerProcess]) -> None:
+    """Check that the servers have every ticket and waiter, and that tokens keep increasing."""
+    expected = EXPECTED[commit][name]
+    with ticketing.sync.connect(
+        url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
+    ) as client:
+        assert client.try_acquire("注文/42") is None
+        with client.acquire("a new key") as ticket:
+            assert ticket.token > expected["last_token"]
+        assert contents(leader(), commit) == {
+            kind: expected[kind] for kind in ("tickets", "waiters")
+        }
+        if "reference" in expected:
+            client.adopt(expected["reference"]).release()
+            assert client.try_acquire("handed over") is not None
+        if commit != WITHOUT_SHARING:
+            assert client.try_acquire("semaphore in the snapshot", limit=2) is None
+            assert client.inspect("readers in the snapshot").holder_count == 2
+            with ticketing.sync.connect(url, secret=SECRETS["billing"]) as billing:
+                assert billing.try_acquire("billing/snapshot") is None
+                with pytest.raises(ticketing.AuthError, match="billing/"):
+                    billing.try_acquire("orders/42")
+
+
+def test_a_durable_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+    unpack(commit, "durable", tmp_path, 1)
+    with ServerProcess(data_dir=str(tmp_path), **settings) as server:
+        expect(commit, "durable", server.url, lambda: server)
+
+
+def test_the_directories_of_a_cluster_open(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "cluster", tmp_path, 3)
+    cluster = ClusterProcesses(tmp_path, **settings)
+    try:
+        cluster.start()
+        expect(commit, "cluster", cluster.url, lambda: cluster.nodes[cluster.leader()])
+    finally:
+        cluster.close()
+
+
+@pytest.mark.parametrize("commit", WITH_SUCCESSION)
+def test_a_recovered_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+    unpack(commit, "recovered", tmp_path, 1)
+    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+        node = cluster.nodes[0]
+        node.start()
+        expect(commit, "recovered", node.url, lambda: node)
+
+
+@pytest.mark.parametrize("commit", WITH_SUCCESSION)
+def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "paused", tmp_path, 3)
+    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+        cluster.start()
+        with ticketing.sync.connect(
+            cluster.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
+        ) as client:
+            assert client.try_acquire("a new key") is None
+        leader = cluster.nodes[cluster.leader()]
+        assert contents(leader, commit) == EXPECTED[commit]["paused"]
+        paused = json.loads(leader.get("/status"))["grants_paused"]
+        assert paused["reason"] == "restart_grace"
+        assert PAUSE_S / 2 < paused["left_s"] <= PAUSE_S
+
+
+@pytest.mark.parametrize("commit", WITH_STOP_FILES)
+def test_stopped_nodes_stay_stopped_until_they_are_recovered(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "stopped", tmp_path, 3)
+    causes = ("was copied", "was replaced", "gave way")
+    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+        for slot, node in enumerate(cluster.nodes):
+            folder = tmp_path / str(slot)
+            assert (folder / STOP_FILES[slot]).exists()
+            node.begin()
+            assert (node.wait(), causes[slot] in node.log) == (4, True)
+            assert admin(["recover", f"--data-dir={folder}", "--restart-grace=0", "--yes"]) == 0
+            node.start()
+            with ticketing.sync.connect(
+                node.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
+            ) as client:
+                assert client.try_acquire("注文/42") is None
+                assert client.try_acquire("a new key") is not None
+            node.kill()
+
+
+def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+    words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(tmp_path)]
+    assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+    with ServerProcess(data_dir=str(tmp_path), **settings) as server:
+        expect(commit, "backup", server.url, lambda: server)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "has_snapshot"),
+    [("durable", False), ("durable", True), ("cluster", True), ("backup", False)],
+)
+def test_everything_is_still_there_after_the_rise_and_a_restart(
+    name: str, has_snapshot: bool, commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    """REQ-UPGRADE-REPLAY: the second start reads either both formats, or only a new snapshot."""
+    folder = tmp_path / "data"
+    folder.mkdir()
+    if name == "backup":
+        words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(folder)]
+        assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+    else:
+        unpack(commit, name, folder, 3 if name == "cluster" else 1)
+    cluster = ClusterProcesses(folder, **settings) if name == "cluster" else None
+    nodes = cluster.nodes if cluster else [ServerProcess(data_dir=str(folder), **settings)]
+
+    def leader() -> ServerProcess:
+        return nodes[cluster.leader() if cluster else 0]
+
+    def url() -> str:
+        return (cluster or nodes[0]).url
+
+    def has_risen() -> bool:
+        with (
+            ticketing.sync.connect(
+                url(), secret=secret_of(commit), connect_for=START_TIMEOUT_S
+            ) as client,
+            suppress(ticketing.InvalidArgumentError),
+        ):
+            return client.inspect("orders/42").holder_count == 1
+        return False
+
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.callback(node.close)
+        start_together(nodes)
+        eventually(has_risen, "the table version rises")
+        if has_snapshot:
+            (address,) = leader().values("admin-listen")
+            assert admin(["--address", address, "snapshot", str(tmp_path / "backup")]) == 0
+        for node in nodes:
+            node.terminate()
+        start_together(nodes)
+        assert has_risen()
+        expect(commit, name, url(), leader)
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
+    found = released_names.collect()
+    released = EXPECTED[commit]["names"]
+    missing = {kind: set(names) - set(found[kind]) for kind, names in released.items()}
+    assert missing == {kind: set() for kind in found}
+
+
+def test_max_handshakes_limits_connections_that_send_no_hello() -> None:
+    with ServerProcess(max_handshakes="2") as server, ExitStack() as stack:
+        for _ in range(5):
+            silent = socket.create_connection(server.address, START_TIMEOUT_S)
+            assert stack.enter_context(silent).recv(1)
+        assert json.loads(server.get("/status"))["handshakes"] <= 2
+        with ticketing.sync.connect(server.url) as client:
+            assert client.try_acquire("orders/42") is not None

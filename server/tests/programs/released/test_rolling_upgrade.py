@@ -1,0 +1,259 @@
+"""Upgrades a cluster of each released server, node by node, while clients use it.
+
+The cluster moves to today's Python server either directly or through ticketingd.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+import sys
+from asyncio import to_thread
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+pytest.importorskip("ticketing", reason="the Python client is not installed")
+
+import ticketing
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.testing import ClusterProcesses, make_certificates
+
+from tests.patience import WAIT_S, eventually, wait_until_ready
+from tools import released
+from tools.daemon_build import daemon
+
+LEASE_S = 3_600
+PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5, "0985f19c": 5}
+OLD, NATIVE, PYTHON = "released", "ticketingd", "python"
+
+
+class Nodes(ClusterProcesses):
+    """A cluster whose nodes each run the released server, ticketingd or today's Python server."""
+
+    def __init__(self, folder: Path, commit: str, new: str, *, has_tls: bool) -> None:
+        """`new` is the server that replaces the released one."""
+        self.new = new
+        self.old_protocol = PROTOCOL_VERSIONS[commit]
+        source = f"PYTHONPATH={released.export(commit) / 'server/src'}"
+        python = [sys.executable, "-m", "ticketing_server"]
+        self._programs = {OLD: ["env", source, *python, "--engine=python"], PYTHON: python}
+        if new == NATIVE:
+            self._programs[NATIVE] = [daemon()]
+        self.tls, settings = None, {}
+        if has_tls:
+            files = make_certificates(folder)
+            self.tls = ssl.create_default_context(cafile=files.ca)
+            settings = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
+            settings |= {f"peer_{name}": path for name, path in settings.items()}
+            settings["peer_tls_ca"] = str(files.ca)
+        # Clients get ample time to come back, so that a busy machine costs no waiter its place.
+        super().__init__(folder, failover_grace="10m", reattach_grace="1h", **settings)
+
+    def connect(self) -> ticketing.Client:
+        url = f"ticketing{'s' if self.tls else ''}://{','.join(self.addresses)}"
+        return ticketing.connect(url, tls=self.tls, connect_for=WAIT_S, reply_timeout=WAIT_S)
+
+    def run(self, slot: int, server: str) -> None:
+        """Choose the server for a node's next start."""
+        self.nodes[slot].program = self._programs[server]
+
+    def bring_back(self, slot: int, server: str) -> None:
+        """Start a stopped node, and wait until it has applied what the leader has by then."""
+        self.run(slot, server)
+        self.restart(slot)
+        node = self.nodes[slot]
+        sock = socket.create_connection(node.address, WAIT_S)
+        with self.tls.wrap_socket(sock, server_hostname="localhost") if self.tls else sock as sock:
+            greeting = sock.makefile("rb").read(c.GREETING_BYTES)
+        assert greeting[len(c.GREETING_MAGIC) + 1] == (
+            self.old_protocol if server == OLD else c.PROTOCOL_VERSION
+        )
+        assert ('engine="ticketingd"' in node.get("/metrics", WAIT_S)) == (server == NATIVE)
+        goal = max(self.state(each)[0] for each in range(3))
+        eventually(lambda: self.state(slot)[0] > goal, f"slot {slot} catches up")
+
+    def state(self, slot: int) -> tuple[int, str]:
+        """Return the last entry that a node has applied, and its checksum."""
+        page = self.status(slot) if self.nodes[slot].alive else None
+        return (page["node"]["applied"], page["node"]["checksum"]) if page else (0, "")
+
+    def agree(self) -> bool:
+        """Return whether all nodes are at the same entry. If so, their checksums must be equal."""
+        states = {self.state(slot) for slot in range(3)}
+        indexes = {index for index, _ in states}
+        assert len(indexes) == len(states), f"different checksums of the same entry: {states}"
+        return len(indexes) == 1 and 0 not in indexes
+
+    def leader_last(self) -> list[int]:
+        """Return the slots in an order that keeps the leader's server leading for longest."""
+        leader = self.leader(WAIT_S, unanimous=True)
+        return sorted(range(3), key=lambda slot: slot == leader)
+
+
+@pytest.fixture
+def nodes(tmp_path: Path, commit: str, new: str, has_tls: bool) -> Iterator[Nodes]:
+    try:
+        made = Nodes(tmp_path, commit, new, has_tls=has_tls)
+    except SystemExit as error:
+        pytest.skip(str(error))
+    try:
+        for slot in range(3):
+            made.run(slot, OLD)
+        made.start()
+        yield made
+    finally:
+        made.close()
+
+
+class Load:
+    """Clients that take turns with one key, and check that they do."""
+
+    def __init__(self) -> None:
+        self.tokens = [0]
+        self.is_held = False
+        self.tasks: list[asyncio.Task[None]] = []
+        self.pause = asyncio.Lock()
+
+    async def work(self, client: ticketing.Client) -> None:
+        while True:
+            async with self.pause:
+                pass
+            async with client.acquire("turns", lease=LEASE_S) as ticket:
+                assert not self.is_held
+                assert ticket.token > self.tokens[-1]
+                self.is_held = True
+                self.tokens.append(ticket.token)
+                await asyncio.sleep(0.01)
+                self.is_held = False
+
+    async def goes_on(self) -> None:
+        goal = len(self.tokens) + 10
+        while len(self.tokens) < goal:
+            done, _ = await asyncio.wait(self.tasks, timeout=0.05)
+            assert not done, [task.exception() for task in done]
+
+
+async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
+    async def connect() -> ticketing.Client:
+        return await stack.enter_async_context(nodes.connect())
+
+    async def move(slot: int, server: str) -> None:
+        """Restart a node with this server under load, and then compare the checksums."""
+        await to_thread(nodes.stop, slot)
+        await to_thread(nodes.bring_back, slot, server)
+        await load.goes_on()
+        async with load.pause:
+            await to_thread(eventually, nodes.agree, "all nodes reach the same entry")
+
+    async def refusal() -> str:
+        try:
+            await (await first.acquire("semaphore", limit=2)).release()
+        except ticketing.InvalidArgumentError as error:
+            return str(error)
+        return ""
+
+    async def expect_refusal(text: str) -> None:
+        found = await refusal()
+        assert text in found if text else not found
+
+    async def wait_in_line(client: ticketing.Client, place: int) -> None:
+        async with client.acquire("held", lease=LEASE_S) as ticket:
+            served.append((ticket.token, place))
+
+    first, load = await connect(), Load()
+    held = await first.acquire("held", lease=LEASE_S)
+    both = await first.acquire_set(["from", "to"], lease=LEASE_S)
+    served: list[tuple[int, int]] = []
+    line = []
+    for place in range(3):
+        client = await connect()
+        line.append(asyncio.create_task(wait_in_line(client, place)))
+        await asyncio.sleep(0)
+        # A client's requests are handled in order, so this reply proves that it waits.
+        assert await client.try_acquire("to") is None
+        load.tasks.append(asyncio.create_task(load.work(client)))
+    for task in (*line, *load.tasks):
+        stack.callback(task.cancel)
+    had_sharing = nodes.old_protocol > 4
+    pending = "" if had_sharing else "upgrade_pending"
+    if had_sharing:
+        shared = [await first.acquire("readers", shared=True, lease=LEASE_S) for _ in range(2)]
+    await expect_refusal("" if had_sharing else "too old")
+
+    *followers, last = await to_thread(nodes.leader_last)
+    for slot in followers:
+        await move(slot, nodes.new)
+
+    # The two new nodes elect a leader while the old one is down. It must be able to come back.
+    nodes.kill(last)
+    leader = await to_thread(nodes.leader, WAIT_S)
+    nodes.kill(leader)
+    await to_thread(nodes.bring_back, leader, nodes.new)
+    await load.goes_on()
+    await expect_refusal(pending)
+    await move(last, OLD)
+    assert bool(await refusal()) != had_sharing
+
+    await to_thread(nodes.stop, last)
+    await load.goes_on()
+    await expect_refusal(pending)
+    await move(last, nodes.new)
+    while await refusal():
+        await load.goes_on()
+    await load.goes_on()
+
+    if had_sharing:
+        # The table version is the same, so a node can go back with its directory.
+        await move(last, OLD)
+    else:
+        # From now on, the old release is refused, and both sides log why.
+        await to_thread(nodes.stop, last)
+        nodes.wipe(last)
+        nodes.run(last, OLD)
+        await to_thread(nodes.restart, last)
+        for slot, text in (
+            (followers[0], f"in slot {last} supports only 1; upgrade"),
+            (last, "table versions 2 to 2"),
+        ):
+            node = nodes.nodes[slot]
+            await to_thread(eventually, lambda text=text, node=node: text in node.log, text)
+        await load.goes_on()
+
+    if nodes.new == NATIVE:
+        await move(last, NATIVE)
+        await to_thread(wait_until_ready, *nodes.nodes)
+        for slot in await to_thread(nodes.leader_last):
+            await move(slot, PYTHON)
+
+    inspected = await first.inspect("held")
+    assert ([holder.token for holder in inspected.holders], inspected.waiter_count) == (
+        [held.token], 3,
+    )  # fmt: skip
+    assert (await first.inspect("to")).holders[0].token == both.token
+    if had_sharing:
+        readers = (await first.inspect("readers")).holders
+        assert [holder.token for holder in readers] == [ticket.token for ticket in shared]
+    await held.release()
+    await asyncio.gather(*line)
+    assert [place for _, place in sorted(served)] == [0, 1, 2]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", released.COMMITS)
+@pytest.mark.parametrize(
+    ("new", "has_tls"),
+    [(PYTHON, False), (NATIVE, False), (NATIVE, True)],
+    ids=["directly", "through-ticketingd", "through-ticketingd-with-tls"],
+)
+def test_a_cluster_is_upgraded_under_load_and_loses_nothing(nodes: Nodes) -> None:
+    """REQ-UPGRADE-ALL, REQ-UPGRADE-PENDING, REQ-UPGRADE-RISES, REQ-UPGRADE-NEVERBACK"""
+
+    async def main() -> None:
+        async with asyncio.timeout(5 * WAIT_S), AsyncExitStack() as stack:
+            await upgrade(nodes, stack)
+
+    asyncio.run(main())

@@ -1,0 +1,207 @@
+"""Tests that both servers bound their logs, and recover from a disk that is full."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+import pytest
+from ticketing_server.cluster.entries import REQUESTS_MAX
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.testing import ClusterProcesses, ServerProcess
+
+from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.programs.cluster.test_catching_up import state
+from tests.programs.cluster.test_recovery import admin, back_up
+from tests.programs.durable_servers import (
+    FILLER,
+    LARGE_TABLE_SETS,
+    answer,
+    durable,
+    gauge,
+)
+from tests.programs.flood import Flooder, acquire, cancel, long_keys
+from tests.programs.refusals import injected
+from tests.programs.small_disks import MIB, directory_bound, small_disk
+
+pytestmark = pytest.mark.slow
+
+NO_SPACE = "there is no disk space left for the log"
+
+
+def hold_sets(server: ServerProcess, count: int, key_bytes: int = 128) -> None:
+    """Hold sets of 16 keys."""
+    sets = ([b"%0*d" % (key_bytes, 16 * one + key) for key in range(16)] for one in range(count))
+    with closing(Flooder(server)) as client:
+        ops = client.send(acquire(1 + at, *keys, wait_ms=0) for at, keys in enumerate(sets))
+    assert ops == bytes([c.REPLY_GRANTED]) * count
+
+
+def fill_log(server: ServerProcess, is_enough) -> None:
+    with suppress(ConnectionError), closing(Flooder(server)) as client:
+        while not is_enough():
+            list(client.ask(FILLER))
+
+
+def is_held(server: ServerProcess, key: bytes) -> bool:
+    with closing(Flooder(server)) as client:
+        return dict(client.ask([acquire(1, key, wait_ms=0)])).keys() == {c.REPLY_TIMED_OUT}
+
+
+def test_a_full_disk_refuses_requests_until_there_is_space(
+    command: list[str], tmp_path: Path
+) -> None:
+    with (
+        small_disk(tmp_path / "disk", 24) as disk,
+        durable([*disk.prefix, *command], tmp_path / "disk/data") as server,
+    ):
+        assert answer(server, b"before") == c.REPLY_GRANTED
+        ballast = disk.fill()
+        fill_log(server, lambda: NO_SPACE in server.log)
+        assert readiness(server) == "the disk is full"
+        eventually(lambda: gauge(server, "wal_room_bytes") == 0, "the metric shows it")
+        eventually(lambda: "the snapshot can't be stored" in server.log, "that is logged too")
+        for _ in range(REQUESTS_MAX // 2):
+            Flooder(server).close()
+        assert gauge(server, "raft_proposals_pending") < 10
+        with closing(Flooder(server)) as client:
+            ((op, body),) = client.ask([acquire(200, b"refused")])
+            assert (op, body[8]) == (c.REPLY_ERROR, c.ERROR_NOT_SERVING)
+            assert body[9:] == b"the disk is full; nothing was done"
+            ballast.unlink()
+            wait_until_ready(server)
+            assert client.send([acquire(201, b"refused")]) == b"A"
+        eventually(lambda: "there is disk space for the log again" in server.log, "it is logged")
+        server.kill()
+        server.start()
+        assert answer(server, b"before") == answer(server, b"refused") == c.REPLY_TIMED_OUT
+
+
+def test_a_start_without_space_for_the_directory_may_be_tried_again(
+    command: list[str], tmp_path: Path
+) -> None:
+    with small_disk(tmp_path / "disk", 24, files=1) as disk:
+        words = [*disk.prefix, *command, "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/disk/data"]
+        ended = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
+    assert (ended.returncode, "No space left" in ended.stderr) == (5, True), ended.stderr
+
+
+def test_a_server_recovers_from_a_disk_that_its_log_has_filled(
+    command: list[str], tmp_path: Path
+) -> None:
+    with (
+        small_disk(tmp_path / "disk", 64) as disk,
+        durable([*disk.prefix, *command], tmp_path / "disk/data") as server,
+    ):
+        hold_sets(server, LARGE_TABLE_SETS)
+        for is_restarted in (False, True, False):
+            seen = server.log.count(NO_SPACE)
+            fill_log(server, lambda seen=seen: server.log.count(NO_SPACE) > seen)
+            if is_restarted:
+                server.kill()
+                server.start()
+            eventually(lambda: is_held(server, b"%0128d" % 0), "it serves again")
+        assert gauge(server, "tickets") == LARGE_TABLE_SETS
+
+
+def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
+    command: list[str], tmp_path: Path
+) -> None:
+    with closing(ClusterProcesses(tmp_path)) as cluster, ExitStack() as disks:
+        for slot, node in enumerate(cluster.nodes):
+            node.program = [*disks.enter_context(small_disk(tmp_path / str(slot), 48)).prefix]
+            node.program += command
+        cluster.start()
+        leader = cluster.nodes[cluster.leader(WAIT_S)]
+        hold_sets(leader, LARGE_TABLE_SETS)
+        fill_log(leader, lambda: any(NO_SPACE in node.log for node in cluster.nodes))
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start()
+        wait_until_ready(*cluster.nodes)
+        commit = max(gauge(node, "raft_commit_index") for node in cluster.nodes)
+        for node in cluster.nodes:
+            eventually(lambda node=node: state(node)[0] > commit, "it applies new entries")
+        assert gauge(leader, "tickets") >= LARGE_TABLE_SETS
+
+
+@pytest.mark.parametrize("sets", [LARGE_TABLE_SETS, 16_000], ids=["quick to copy", "huge"])
+def test_the_log_is_bounded_although_the_replay_never_ends(
+    sets: int, program: str, tmp_path: Path
+) -> None:
+    def size() -> int:
+        return sum(file.stat().st_size for file in tmp_path.glob("wal-*") if file.exists())
+
+    with durable([program], tmp_path) as server:
+        hold_sets(server, sets, key_bytes=8)
+        with injected(server.pid, "pread64", "delay_enter=600s"):
+            if sets == LARGE_TABLE_SETS:
+                fill_log(server, lambda: gauge(server, "snapshot_duration_seconds_count") >= 2)
+                assert "log_limit" not in server.log
+            else:
+                fill_log(server, lambda: "the log is near its limit" in server.log)
+                assert gauge(server, "wal_room_bytes") < 40 * MIB
+            assert answer(server, b"quiet") == c.REPLY_GRANTED
+            assert size() <= directory_bound(0)
+        eventually(lambda: gauge(server, "wal_room_bytes") > 100e6, "a snapshot is stored")
+        assert "snapshot_failed" not in server.log
+
+
+def behind(cluster: ClusterProcesses, command: list[str]) -> tuple[ServerProcess, int]:
+    """Start a cluster, stop its last node, and return the leader and its slot."""
+    for node in cluster.nodes:
+        node.program = command
+    cluster.start()
+    wait_until_ready(*cluster.nodes)
+    cluster.stop(2)
+    eventually(lambda: cluster.leader(WAIT_S) != 2, "another node leads")
+    slot = cluster.leader(WAIT_S)
+    return cluster.nodes[slot], slot
+
+
+def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
+    program: str, tmp_path: Path
+) -> None:
+    with closing(ClusterProcesses(tmp_path)) as cluster:
+        leader, slot = behind(cluster, [program])
+        with closing(Flooder(leader)) as client:
+            client.send(FILLER * 10)
+        segment = tmp_path / f"{slot}/wal-000000000001"
+        with injected(leader.pid, "pread64", "error=EIO", f"-P{segment}"):
+            cluster.restart(2)
+            eventually(lambda: "log_unreadable" in leader.log, "it is logged")
+            eventually(lambda: state(cluster.nodes[2]) == state(leader), "it catches up")
+        assert "can't be read: Input/output error" in leader.log
+        assert "snapshot_installed" in cluster.nodes[2].log
+
+
+@pytest.mark.parametrize("trouble", ["delay_enter=600s", "error=ENOSPC"])
+def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
+    trouble: str, command: list[str], tmp_path: Path
+) -> None:
+    with closing(ClusterProcesses(tmp_path, admin_listen="127.0.0.1:0")) as cluster:
+        leader, slot = behind(cluster, command)
+        # Without a ticket, no entry follows the snapshot.
+        with closing(Flooder(leader)) as client:
+            keys = long_keys(0, 16)
+            client.send([acquire(1, *keys, wait_ms=0), *FILLER[1:] * 90, cancel(1, keys[0])])
+        for number in (0, 1):
+            eventually(lambda n=number: state(cluster.nodes[n]) == state(leader), "it is level")
+            eventually(lambda: gauge(leader, "raft_proposals_pending") == 0, "the log is idle")
+            back_up(cluster.nodes[number], tmp_path / f"backup{number}")
+        eventually(lambda: "snapshot " in leader.log, "the snapshot is stored")
+        (file,) = (tmp_path / str(slot)).glob("snapshot-*")
+        follower, others = cluster.nodes[2], cluster.nodes[:2]
+        for node in others:
+            node.send_signal(signal.SIGSTOP)
+        follower.start()
+        with injected(follower.pid, "fsync,fdatasync", trouble, f"-P{tmp_path}/2/{file.name}.tmp"):
+            for node in others:
+                node.send_signal(signal.SIGCONT)
+            eventually(lambda: "snapshot_installed" in follower.log, "the snapshot arrives")
+            address = follower.values("admin-listen")[0]
+            assert admin(["snapshot", str(tmp_path / "backup"), "--address", address]) == 0
+            assert not list((tmp_path / "2").glob(file.name))
+        wait_until_ready(follower)

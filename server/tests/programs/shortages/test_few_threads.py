@@ -1,0 +1,119 @@
+"""Tests both servers at a limit on processes, which refuses every new thread."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, closing, suppress
+from itertools import count
+from pathlib import Path
+
+import pytest
+from ticketing_server.protocol import constants_gen as c
+from ticketing_server.testing import ClusterProcesses, ServerBroken, ServerProcess, start_together
+
+from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.programs.durable_servers import (
+    FILLER,
+    answer,
+    durable,
+    make_table_large,
+    outrun_the_trailing_log,
+)
+from tests.programs.flood import Flooder
+from tests.programs.hand_made_peer import Beside
+from tests.programs.refusals import THREADS, injected, logs, strace
+
+pytestmark = pytest.mark.slow
+
+
+def refuse_threads(stack: ExitStack, *servers: ServerProcess) -> None:
+    for server in servers:
+        stack.enter_context(injected(server.pid, THREADS, "error=EAGAIN"))
+
+
+def test_a_peer_with_a_host_name_is_dialled_again(command: list[str], tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        named = Beside(stack, command, tmp_path, 0, "localhost")
+        named.listener.listen()
+        named.node.start()
+        control, _ = named.pair()
+        refuse_threads(stack, named.node)
+        control.close()
+        named.listener.settimeout(WAIT_S / 3)
+        named.pair()
+        assert named.node.terminate() == 0
+
+
+def test_the_log_grows_and_is_replaced_by_a_snapshot(command: list[str], tmp_path: Path) -> None:
+    with durable(command, tmp_path) as server, ExitStack() as stack:
+        refuse_threads(stack, server)
+        with closing(Flooder(server)) as client:
+            while (tmp_path / "wal-000000000001").exists():
+                assert c.REPLY_ERROR not in client.send(FILLER)
+        assert answer(server, b"key") == c.REPLY_GRANTED
+        assert server.terminate() == 0
+        assert "bug" not in server.log
+
+
+def test_the_python_server_stops_gracefully_on_asyncios_loop() -> None:
+    with ServerProcess(loop="asyncio") as server, ExitStack() as stack:
+        refuse_threads(stack, server)
+        assert server.terminate() == 0
+
+
+def test_a_changed_secret_is_loaded(command: list[str], tmp_path: Path) -> None:
+    secrets = tmp_path / "secrets"
+    secrets.write_text("a" * 32)
+    with durable(command, tmp_path / "data", secret_file=str(secrets)) as server:
+        with ExitStack() as stack:
+            refuse_threads(stack, server)
+            secrets.write_text("b" * 32)
+            logs(server, " reloaded ")
+        assert "bug" not in server.log
+
+
+def test_followers_catch_up_from_a_large_snapshot(command: list[str], tmp_path: Path) -> None:
+    with closing(ClusterProcesses(tmp_path)) as cluster, ExitStack() as stack:
+        for node in cluster.nodes:
+            node.program = command
+        start_together(cluster.nodes)
+        wait_until_ready(*cluster.nodes)
+        slot = cluster.leader(WAIT_S, unanimous=True)
+        leader, follower = cluster.nodes[slot], cluster.nodes[slot - 1]
+        follower.kill()
+        make_table_large(leader)
+        while (tmp_path / str(slot) / "wal-000000000001").exists():
+            outrun_the_trailing_log(leader)
+        cluster.pause(slot)
+        cluster.pause(slot - 2)
+        follower.start()
+        refuse_threads(stack, *cluster.nodes)
+        cluster.resume(slot)
+        cluster.resume(slot - 2)
+        logs(follower, "snapshot_installed")
+        wait_until_ready(*cluster.nodes)
+        assert not any("bug" in node.log for node in cluster.nodes)
+
+
+def test_ticketingd_replays_its_log_for_a_snapshot(program: str, tmp_path: Path) -> None:
+    with durable([program], tmp_path) as server, ExitStack() as stack:
+        make_table_large(server)
+        refuse_threads(stack, server)
+        while not list(tmp_path.glob("snapshot-*")):
+            outrun_the_trailing_log(server)
+        eventually(lambda: not (tmp_path / "wal-000000000001").exists(), "the log is deleted")
+        assert "snapshot_failed" not in server.log
+
+
+def test_a_start_without_threads_can_be_repeated(command: list[str], tmp_path: Path) -> None:
+    for first in count(1):
+        # With -D, the server and not strace is the test's child.
+        refusing = strace(THREADS, f"error=EAGAIN:when={first}+", "-D")
+        with closing(durable([*refusing, *command], tmp_path)) as server:
+            with suppress(ServerBroken):
+                server.start()
+                assert answer(server, b"key") == c.REPLY_GRANTED
+                break
+            assert server.wait() == 6, server.log
+            assert ": no thread can be started: " in server.log
+            assert "bug" not in server.log
+    assert first > 1

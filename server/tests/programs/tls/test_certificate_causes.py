@@ -1,0 +1,273 @@
+"""Tests that both servers and `ticketing-admin` name the real cause of a TLS problem."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import signal
+import socket
+import ssl
+import struct
+import subprocess
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from ticketing_server.admin.cli.command import main as admin
+from ticketing_server.testing import ServerProcess, free_ports
+
+from tests.patience import WAIT_S, eventually
+from tests.programs.tls.certificate_maker import certificates_of
+
+pytestmark = pytest.mark.slow
+
+PREFIXES = ("", "admin-", "peer-")
+LISTEN = {"": "listen", "admin-": "admin-listen", "peer-": "peer"}
+Capture = pytest.CaptureFixture[str]
+
+
+class Files:
+    """A chain of two certificates for `localhost`, its key and its root."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.cert, self.key, self.ca = (folder / name for name in ("a.pem", "a.key", "b.pem"))
+        self.write()
+
+    def write(self, chain: str = "{server}{mid}", **words: str) -> None:
+        words["server"] = f"by=mid host=localhost {words.get('server', '')}"
+        self.made = certificates_of(words)
+        for path, text in ((self.cert, chain), (self.key, "{server:key}"), (self.ca, "{ca}")):
+            path.write_text(text.format_map(self.made))
+
+    def settings(self, prefix: str) -> dict[str, str]:
+        """Return the settings of a server that uses the files for one port."""
+        ca = "ca" if prefix == "peer-" else "client-ca"
+        paths = {"cert": self.cert, "key": self.key, ca: self.ca}
+        found = {f"{prefix}tls-{part}": str(path) for part, path in paths.items()}
+        if prefix == "admin-":
+            found["admin-listen"] = "127.0.0.1:0"
+        if prefix == "peer-":
+            ports = free_ports(6)
+            nodes = [f"127.0.0.1:{ports[slot]}/127.0.0.1:{ports[slot + 3]}" for slot in range(3)]
+            found |= {"cluster": ",".join(nodes), "slot": "2", "data-dir": f"{self.folder}/data"}
+        return found
+
+
+@pytest.fixture
+def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
+    # The test's name must not be in the path, where it could pass for the cause in a message.
+    return Files(tmp_path_factory.mktemp("files"))
+
+
+def check(command: list[str], settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
+    flags = [f"--{name}={value}" for name, value in settings.items()]
+    flags += ["--listen=127.0.0.1:0", "--http-listen=off", "--check"]
+    return subprocess.run([*command, *flags], capture_output=True, text=True, timeout=WAIT_S)
+
+
+def server_of(command: list[str], settings: dict[str, str]) -> ServerProcess:
+    server = ServerProcess(**{name.replace("-", "_"): text for name, text in settings.items()})
+    server.program = command
+    return server
+
+
+def address_of(server: ServerProcess, setting: str) -> tuple[str, int]:
+    host, _, port = server.values(setting)[0].rpartition(":")
+    return host, int(port)
+
+
+def presented(address: tuple[str, int]) -> bytes | None:
+    """Return the certificate that a port presents."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols(["http/1.1", "h2"])
+    with context.wrap_socket(socket.create_connection(address, WAIT_S)) as secured:
+        return secured.getpeercert(binary_form=True)
+
+
+def reload_until(server: ServerProcess, pattern: str) -> None:
+    seen = len(server.log)
+    server.send_signal(signal.SIGHUP)
+    eventually(lambda: re.search(pattern, server.log[seen:]), f"the log has {pattern}")
+
+
+@pytest.mark.parametrize(
+    ("prefix", "words", "cause"),
+    [
+        ("peer-", {"server": "purpose=server"}, "a certificate whose .* lacks clientAuth"),
+        ("peer-", {"mid": "purpose=server"}, "an authority whose .* lacks clientAuth"),
+        *((prefix, {"server": "purpose=client"}, "lacks serverAuth") for prefix in PREFIXES),
+    ],
+)
+def test_a_certificate_for_another_purpose(
+    command: list[str], files: Files, prefix: str, words: dict[str, str], cause: str
+) -> None:
+    settings, cause = files.settings(prefix), f"--{prefix}tls-cert: .*{cause}"
+    with server_of(command, settings) as server:
+        assert "extended key usage" not in server.log
+        working = files.made["server"].der
+        files.write(**words)
+        reload_until(server, f"reload_failed.*{cause}")
+        assert presented(address_of(server, LISTEN[prefix])) == working
+    checked = check(command, settings)
+    assert checked.returncode == 0
+    assert re.search(f"warning.*{cause}", checked.stderr)
+    with server_of(command, settings) as server:
+        eventually(lambda: re.search(f"warning.*{cause}", server.log), "the start warns")
+        # The certificate in use is no better, and would expire if it were kept.
+        files.write(**words)
+        reload_until(server, "reloaded")
+        assert presented(address_of(server, LISTEN[prefix])) == files.made["server"].der
+
+
+@pytest.mark.parametrize("prefix", ["", "admin-"])
+def test_only_a_peer_needs_both_purposes(command: list[str], files: Files, prefix: str) -> None:
+    with server_of(command, files.settings(prefix)) as server:
+        files.write(server="purpose=server")
+        reload_until(server, "reloaded")
+        assert "extended key usage" not in server.log
+
+
+@pytest.mark.parametrize("prefix", PREFIXES)
+def test_a_probe_that_sends_nothing_is_not_logged(
+    command: list[str], files: Files, prefix: str
+) -> None:
+    with server_of(command, files.settings(prefix)) as server:
+        address = address_of(server, LISTEN[prefix])
+        for port in (address, address_of(server, "http-listen")):
+            socket.create_connection(port, WAIT_S).close()
+            with socket.create_connection(port, WAIT_S) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            with socket.create_connection(port, WAIT_S) as probe, suppress(ConnectionError):
+                probe.shutdown(socket.SHUT_WR)
+                while probe.recv(100):
+                    pass
+        if prefix == "peer-":
+            with socket.create_connection(address, WAIT_S) as silent, suppress(ConnectionError):
+                assert not silent.recv(1)
+        assert server.terminate() == 0
+        assert not re.findall("(?im)^.*(?:tls_failed|peer_refused|handshake).*$", server.log)
+
+
+@pytest.mark.parametrize(("prefix", "event"), [("", "tls_failed"), ("peer-", "peer_refused")])
+def test_a_handshake_that_ends_after_one_byte_is_logged(
+    command: list[str], files: Files, prefix: str, event: str
+) -> None:
+    with server_of(command, files.settings(prefix)) as server:
+        with socket.create_connection(address_of(server, LISTEN[prefix]), WAIT_S) as client:
+            client.sendall(b"\x16")
+        eventually(lambda: event in server.log, "the failure is logged")
+
+
+@pytest.mark.parametrize("prefix", PREFIXES)
+@pytest.mark.parametrize("authority", ["key=p256", "key=p521", "key=rsa2048"])
+def test_a_chain_in_the_wrong_order(
+    command: list[str], files: Files, prefix: str, authority: str
+) -> None:
+    files.write("{ca}{mid}{server}", ca=authority)
+    done = check(command, files.settings(prefix))
+    assert done.returncode == 2
+    assert re.search(f"--{prefix}tls-cert: .* wrong order.* number 3 of 3", done.stderr)
+
+
+BINARY = {
+    "cert-der": ("cert", "a certificate in DER format", "x509 -in a.pem -outform DER"),
+    "cert-pfx": ("cert", "a PKCS #12 (PFX) file", "pkcs12 -export -in a.pem -inkey a.key"),
+    "cert-p7b": ("cert", "a PKCS #7 file", "crl2pkcs7 -nocrl -certfile a.pem -outform DER"),
+    "key-der": ("key", "a private key in DER format", "pkey -in a.key -outform DER"),
+    "key-pkcs8": ("key", "a private key in DER format", "pkcs8 -topk8 -in a.key -outform DER"),
+    "key-pfx": ("key", "a PKCS #12 (PFX) file", "pkcs12 -export -in a.pem -inkey a.key"),
+    "ca-der": ("ca", "a certificate in DER format", "x509 -in b.pem -outform DER"),
+    "ca-pfx": ("ca", "a PKCS #12 (PFX) file", "pkcs12 -export -nokeys -in b.pem"),
+}
+
+
+def openssl(folder: Path, words: str, password: str) -> None:
+    if shutil.which("openssl") is None:
+        pytest.skip("openssl is not installed")
+    has_password = words.startswith(("pkcs8", "pkcs12", "pkey -inform"))
+    options = [password, "pass:password"] if has_password else []
+    subprocess.run(["openssl", *shlex.split(words), *options], cwd=folder, check=True)
+
+
+def make_binary(files: Files, form: str) -> tuple[str, Path]:
+    """Replace one of the files. Return how its flag ends, and its path."""
+    part, _, words = BINARY[form]
+    openssl(files.folder, f"{words} -out binary", "-passout")
+    return part, (files.folder / "binary").replace(getattr(files, part))
+
+
+def follow_advice(message: str, path: Path) -> None:
+    (words,) = re.findall(r"convert it with: openssl (.*)", message)
+    openssl(path.parent, words.replace("FILE", path.name), "-passin")
+    (path.parent / "NEW.pem").replace(path)
+
+
+@pytest.mark.parametrize("form", BINARY)
+def test_a_binary_file_is_named_and_can_be_converted(
+    command: list[str], files: Files, form: str
+) -> None:
+    part, path = make_binary(files, form)
+    for prefix in PREFIXES:
+        done = check(command, files.settings(prefix))
+        assert done.returncode == 2
+        assert re.search(f"--{prefix}tls-(client-)?{part}: .{path}. is ", done.stderr)
+        assert BINARY[form][1] in done.stderr
+    follow_advice(done.stderr, path)
+    assert check(command, files.settings("")).returncode == 0
+
+
+def test_a_file_with_another_kind_of_block(command: list[str], files: Files) -> None:
+    files.key.write_text(files.cert.read_text())
+    assert "no private key, only a CERTIFICATE" in check(command, files.settings("")).stderr
+    files.write("{server:key}")
+    assert "no certificate, only a PRIVATE KEY" in check(command, files.settings("")).stderr
+
+
+def test_a_reload_names_the_same_causes(command: list[str], files: Files) -> None:
+    with server_of(command, files.settings("")) as server:
+        files.write("{mid}{server}")
+        reload_until(server, "reload_failed.*wrong order")
+        files.write()
+        make_binary(files, "cert-pfx")
+        reload_until(server, "reload_failed.*PFX")
+
+
+@pytest.fixture
+def admin_words(command: list[str], files: Files, tmp_path: Path) -> Iterator[list[str]]:
+    """The words with which `ticketing-admin` presents `files` to a server that has a copy."""
+    settings = files.settings("admin-")
+    for name in ("admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"):
+        settings[name] = str(shutil.copy(settings[name], tmp_path))
+    with server_of(command, settings) as server:
+        yield [
+            f"--address={server.values('admin-listen')[0]}", "--tls-name=localhost",
+            f"--tls-ca={settings['admin-tls-client-ca']}", f"--tls-cert={files.cert}",
+            f"--tls-key={files.key}", "status",
+        ]  # fmt: skip
+
+
+def test_the_admin_command_explains_its_own_certificate(
+    admin_words: list[str], files: Files, capsys: Capture
+) -> None:
+    assert admin(admin_words) == 0
+    files.cert.write_text("{mid}{server}".format_map(files.made))
+    assert admin(admin_words) == 3
+    assert re.search("--tls-cert: .* wrong order", capsys.readouterr().err)
+    files.write(server="purpose=server")
+    assert admin(admin_words) == 3
+    assert re.search("--tls-cert: .* lacks clientAuth", capsys.readouterr().err)
+    files.write("{mid}")
+    assert admin(admin_words) == 3
+    assert re.search("--tls-key: .* does not belong to", capsys.readouterr().err)
+
+
+@pytest.mark.parametrize("form", BINARY)
+def test_the_admin_command_names_a_binary_file(files: Files, form: str, capsys: Capture) -> None:
+    part, path = make_binary(files, form)
+    words = [f"--tls-ca={files.ca}", f"--tls-cert={files.cert}", f"--tls-key={files.key}"]
+    assert admin([f"--address=127.0.0.1:{free_ports(1)[0]}", *words, "status"]) == 2
+    assert f"--tls-{part}: '{path}' is {BINARY[form][1]}" in capsys.readouterr().err
