@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from importlib import import_module
 
 import pytest
 from ticketing_server.table.python.fast_path import FastTable
+
+# gRPC reads this package's environment variables when it is imported.
+import_module("ticketing_server.admin")
+pytest.register_assert_rewrite("tests.programs")
 
 
 @pytest.fixture(scope="module", params=["fast", "no_fast_path"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_spec import load_spec
@@ -209,3 +210,24 @@ def test_durations_have_two_units_at_most() -> None:
         86_400_000: "1d00h",
     }
     assert {ms: tables.duration(ms) for ms in shown} == shown
+
+
+@pytest.mark.parametrize(
+    ("label", "shown"),
+    [
+        ("müller café", "müller café"),
+        ("👩\u200d💻", "👩\u200d💻"),
+        ("a\u202eb", r"a\xe2\x80\xaeb"),
+        ("bill\u200ding", r"bill\xe2\x80\x8ding"),
+        ("a\u00ad\U000e0041", r"a\xc2\xad\xf3\xa0\x81\x81"),
+        ("a  10.0.0.1", r"a\x20 10.0.0.1"),
+        ("a\u00a0b", r"a\xc2\xa0b"),
+    ],
+)
+def test_a_name_is_readable_but_hides_nothing(label: str, shown: str) -> None:
+    assert tables.name(label) == shown
+
+
+def test_wide_names_keep_the_columns_aligned() -> None:
+    table = tables.align(("NAME", "KEYS"), [("請求書", "k"), ("e\u0301", "k")])
+    assert table == "NAME    KEYS\n請求書  k\ne\u0301       k\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ticketing.sync
 from ticketing_server.dispatcher.interface import TicketInfo, WaiterInfo
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.serve import Service
@@ -50,3 +51,19 @@ def test_without_waiters_it_is_any_tickets() -> None:
 def test_an_empty_table_is_empty() -> None:
     with ServerThread() as server:
         assert server.call(overview) == ([], [])
+
+
+def test_it_begins_with_all_who_block_a_waiter() -> None:
+    with (
+        ServerThread() as server,
+        ticketing.sync.connect(server.url) as client,
+        PlainClient(server.address) as waiter,
+    ):
+        held = [client.acquire(key, shared=True) for n in range(LIMIT + 2) for key in (f"{n}", "k")]
+        waiter.acquire(b"k", wait_ms=c.WAIT_MS_FOREVER)
+        waiter.ping()
+        assert [it.token for it in server.call(overview)[0]] == [t.token for t in held[1::2]][
+            :LIMIT
+        ]
+        everything, _ = server.call(lambda service: service.server.dispatcher.overview(500))
+        assert sorted(it.token for it in everything) == [ticket.token for ticket in held]

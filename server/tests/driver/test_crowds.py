@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import struct
 from contextlib import ExitStack
 from functools import partial
 
@@ -11,12 +12,13 @@ import pytest
 import uvloop
 from ticketing_server.dispatcher.crowd import Crowd
 from ticketing_server.driver.clients.listener import Server
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.table import Settings
 from ticketing_server.testing import ServerThread
 
-from tests.patience import WAIT_S
+from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 
 
@@ -165,3 +167,39 @@ def test_a_crowd_draws_any_but_the_newest() -> None:
     assert {crowd.draw(number) for number in range(100)} == {1, 2, 3, 5, 6, 7, 8}
     with pytest.raises(KeyError):
         crowd.remove(4)
+
+
+def test_waiters_for_several_keys_cannot_raise_the_held_keys_forever() -> None:
+    flags = {"max_memory": "128MiB", "max_held_keys": "1", "max_waiters": "2"}
+    with ServerThread(**flags) as server, PlainClient(server.address) as client:
+
+        def wait_for(key: bytes, name: bytes) -> list[bytes]:
+            keys = sorted([key, *(b"%s%02d" % (name, place) for place in range(15))])
+            body = bytes([len(keys)]) + b"".join(bytes([len(each)]) + each for each in keys)
+            client.send(
+                c.OP_ACQUIRE_SET, struct.pack("!QII", name[0], c.WAIT_MS_FOREVER, 600_000) + body
+            )
+            return keys
+
+        def release(token: bytes, key: bytes, grants: int) -> bytes:
+            client.send(c.OP_RELEASE, bytes(8) + token + key)
+            return dict(client.read_frame() for _ in range(1 + grants))[c.REPLY_GRANTED][8:16]
+
+        def waiter_limit() -> int:
+            client.ping()
+            return server.call(lambda service: service.server.dispatcher.table.limits.waiters)
+
+        token = client.hold(b"z").to_bytes(8, "big")
+        keys = wait_for(b"z", b"a")
+        token = release(token, b"z", 1)
+        wait_for(keys[0], b"b")
+        wait_for(keys[1], b"c")
+        token = release(token, b"z", 2)
+        assert server.counters().held_keys == 32
+        eventually(lambda: waiter_limit() == 1, "the extra keys take the place of a waiter")
+        wait_for(keys[0], b"d")
+        wait_for(keys[0], b"e")
+        assert client.read_frame() == (c.REPLY_OVERLOADED, struct.pack("!Q", ord("e")))
+        client.send(c.OP_RELEASE, bytes(8) + token + keys[1])
+        assert client.read_frame()[0] == c.REPLY_RELEASED
+        eventually(lambda: waiter_limit() == 2, "the limit is restored")

@@ -1,37 +1,37 @@
-"""Tests that an error in the cluster driver terminates the process."""
+"""Tests the Python node's driver from inside: its errors, snapshots and warnings."""
 
 from __future__ import annotations
 
 import asyncio
-import json
-import re
+import errno
 import threading
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.driver import node_driver as cluster_driver
-from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed
+from ticketing_server.driver.node_driver import ClusterDriver
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.configuration import Configuration
-from ticketing_server.raft.messages import HardState, Snapshot
+from ticketing_server.raft.messages import Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.serve import Service
 from ticketing_server.storage.directory import UnusableDirectory
-from ticketing_server.storage.store import Store
 from ticketing_server.table.interface import Table
-from ticketing_server.testing import ServerThread, free_ports
+from ticketing_server.testing import ServerThread
 from ticketing_server.web.health import health
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.servers import exit_code
+from tests.programs.admin_tool import back_up
+from tests.programs.cluster.test_snapshot_transfers import SPOILS, stored_snapshot
+from tests.programs.durable_servers import answer
+from tests.programs.servers import ADMIN, node_settings
 
 
 def break_turns(service: Service) -> None:
@@ -160,89 +160,6 @@ def test_a_durable_server_without_room_is_not_ready(tmp_path: Path) -> None:
         eventually(lambda: readiness() == b"ready\n", "ready again")
 
 
-def threads(folder: Path) -> list[ServerThread]:
-    """Return three nodes that run in threads, so that tests can patch their dependencies."""
-    ports = free_ports(6)
-    nodes = ",".join(
-        f"127.0.0.1:{p}/127.0.0.1:{c}" for p, c in zip(ports[:3], ports[3:], strict=True)
-    )
-    return [
-        ServerThread(
-            cluster=nodes, slot=str(slot), data_dir=str(folder / str(slot)),
-            listen=f"127.0.0.1:{ports[3 + slot]}",
-        )
-        for slot in range(3)
-    ]  # fmt: skip
-
-
-def test_every_node_tells_its_peers_which_cluster_it_has_joined(tmp_path: Path) -> None:
-    """A node stops being empty before it has a cluster id, so it has two changes to report."""
-
-    def peers_agree(service: Service) -> bool:
-        assert service.driver is not None
-        node = service.driver.node
-        ids = [hello.cluster_id for hello in node.members.hellos.values()]
-        return bool(node.cluster_id) and ids == [node.cluster_id] * 2
-
-    with ExitStack() as stack:
-        nodes = [stack.enter_context(node) for node in threads(tmp_path)]
-        eventually(lambda: all(node.call(peers_agree) for node in nodes), "all ids are known")
-
-
-def restore(path: Path, slot: int) -> None:
-    """Create a node's data directory for a cluster whose other two slots are empty."""
-    directory = RealDirectory(path)
-    store, _, _, identity = Store.open(directory, iter(range(slot + 1, 1_000)))
-    configuration = Configuration(bytes([slot]) * 16, ((slot, identity.node_id),), 3)
-    snapshot = Snapshot(1, 1, 0, configuration)
-    replica = Replica()
-    replica.index = 1
-    file = snapshot_file.encode(snapshot, replica.dump())
-    store.write([Save(1, HardState(1), snapshot, ())], install=file)
-    directory.close()
-
-
-def test_a_restored_server_says_for_how_long_it_grants_nothing(tmp_path: Path) -> None:
-    directory = RealDirectory(tmp_path)
-    store, _, _, identity = Store.open(directory, iter(range(1, 1_000)))
-    snapshot = Snapshot(1, 1, 0, Configuration(bytes(16), ((0, identity.node_id),), 1))
-    replica = Replica()
-    replica.index = 1
-    replica.table.hold_grants_until(3_600_000_000_000)
-    file = snapshot_file.encode(snapshot, replica.dump())
-    store.write([Save(1, HardState(1), snapshot, ())], install=file)
-    directory.close()
-    with ServerThread(data_dir=str(tmp_path)) as server:
-        eventually(
-            lambda: re.search(r"granted for 3[56]\d\d s", str(server.log_lines)), "it says so"
-        )
-        with urlopen(f"{server.http_url}/status", timeout=WAIT_S) as answer:
-            assert 3_500 < json.load(answer)["node"]["grants_held_s"] <= 3_600
-
-
-def test_two_nodes_restored_apart_do_not_both_serve(tmp_path: Path) -> None:
-    for slot in (1, 2):
-        restore(tmp_path / str(slot), slot)
-    nodes = threads(tmp_path)[1:]
-    with ExitStack() as stack:
-        for node in nodes:
-            stack.enter_context(node)
-        assert list(map(exit_code, nodes)) == [4, 4]
-    for node in nodes:
-        assert "both would grant the same locks" in str(node.log_lines)
-
-
-def test_a_snapshot_that_can_not_be_read_is_refused(tmp_path: Path) -> None:
-    directory = RealDirectory(tmp_path)
-    store, _, _, identity = Store.open(directory, iter(range(1, 1_000)))
-    snapshot = Snapshot(9, 1, 0, Configuration(bytes(16), ((0, identity.node_id),), 1))
-    file = snapshot_file.encode(snapshot, Replica().dump())
-    store.write([Save(1, HardState(1), snapshot, ())], install=file)
-    directory.close()
-    with pytest.raises(UnusableDirectory, match="at entry 9, but its table is at entry 0"):
-        ServerThread(data_dir=str(tmp_path)).start()
-
-
 def test_a_disk_that_hangs_does_not_keep_a_stopping_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -306,3 +223,72 @@ def test_a_backup_takes_the_leaders_snapshot_that_has_cancelled_its_own(
 
         server.call(install)
         assert waiting.result(WAIT_S) == b"file"
+
+
+def test_a_log_that_grows_becomes_a_snapshot(tmp_path: Path) -> None:
+    with ServerThread(data_dir=str(tmp_path)) as server, PlainClient(server.address) as client:
+        client.hold(b"key")
+        loop = server._loop
+        assert loop is not None
+        driver = server.call(lambda service: service.driver)
+        assert driver is not None
+        file = asyncio.run_coroutine_threadsafe(driver.snapshot_now(), loop).result(WAIT_S)
+        assert file
+        eventually(lambda: any(tmp_path.glob("snapshot-*")), "the snapshot is kept")
+    with (
+        ServerThread(data_dir=str(tmp_path)) as server,
+        PlainClient(server.address, client_id=2) as client,
+    ):
+        client.acquire(b"key")
+        assert client.read_frame()[0] == c.REPLY_TIMED_OUT
+
+
+def test_a_directory_that_this_user_may_not_write(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The server refuses to start if it lacks permission to write to its data directory.
+
+    Restarting won't fix this error, so a service manager should not retry.
+    """
+
+    def refuse(*arguments: object, **options: object) -> None:
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    monkeypatch.setattr(ClusterDriver, "__init__", refuse)
+    with pytest.raises(UnusableDirectory, match="Permission denied for the user "):
+        ServerThread(data_dir=str(tmp_path)).start()
+
+
+@pytest.mark.slow
+def test_a_node_warns_when_a_clock_jumps_away_from_its_own(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = (ServerThread(**settings) for settings in node_settings(tmp_path)[:2])
+    with first, second:
+        eventually(lambda: "peer_up" in str(first.log_lines), "they are connected")
+        assert "clock_skew" not in str(first.log_lines)
+        peers = second.call(lambda service: service.driver.peers)
+        wall_ms = peers.wall_ms
+        monkeypatch.setattr(peers, "wall_ms", lambda: wall_ms() + 3_600_000)
+        eventually(lambda: "ahead of this node's" in str(first.log_lines), "slot 0 warns")
+        eventually(lambda: "behind this node's" in str(second.log_lines), "slot 1 warns")
+
+
+@SPOILS
+@pytest.mark.parametrize("needs_a_process", [False, True])
+def test_a_backup_is_whole_although_the_stored_file_is_bad(
+    spoil: Callable[[Path], None], needs_a_process: bool, tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:  # fmt: skip
+    policy = SnapshotPolicy(copy_cost=-1)
+    monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
+    folder = tmp_path / "data"
+    with ServerThread(data_dir=str(folder), **ADMIN) as server:
+        wait_until_ready(server)
+        spoil(stored_snapshot(server, folder))
+        if needs_a_process:
+            assert answer(server, b"key") == c.REPLY_GRANTED
+        _, replica = snapshot_file.read(Path(back_up(server, tmp_path / "backup")).read_bytes())
+        assert replica.table.counts().tickets == needs_a_process
+    with ServerThread(data_dir=str(folder)) as server:
+        assert (answer(server, b"key") == c.REPLY_TIMED_OUT) == needs_a_process

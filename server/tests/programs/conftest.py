@@ -1,18 +1,17 @@
-"""Builds ticketingd for the tests, unless the variable TICKETINGD names a build to use."""
+"""Runs every test in this folder against each server program, unless a mark says why not."""
 
 from __future__ import annotations
 
-import sys
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from ticketing_server.testing import ServerProcess
 
-from tools import daemon_build
-
-ENGINE = Path(__file__).resolve().parents[2]
-# The reference's tests and their helpers run against ticketingd too.
-sys.path += [str(ENGINE.parent / "tests"), str(ENGINE.parent / "tests" / "released")]
+from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
+from tests.programs.servers import PYTHON, ticketingd
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -20,15 +19,35 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--flood-seconds", type=int, help="how long test_one_core.py floods a server")
 
 
-@pytest.fixture(scope="session")
-def program() -> str:
-    try:
-        return daemon_build.daemon()
-    except SystemExit as missing:
-        pytest.skip(str(missing))
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    find = metafunc.definition.get_closest_marker
+    marks = {PYTHON_NAME: [pytest.mark.slow] if find("slow_in_python") else [], TICKETINGD_NAME: []}
+    names = only.args[:1] if (only := find("only")) else marks
+    programs = [pytest.param(name, marks=marks[name]) for name in names]
+    metafunc.parametrize("program", programs, indirect=True, scope="module")
 
 
-@pytest.fixture(params=["ticketing-server", "ticketingd"])
-def command(request: pytest.FixtureRequest, program: str) -> list[str]:
-    """The command of each server, for tests that both must pass."""
-    return [program] if request.param == "ticketingd" else ServerProcess.command()
+@pytest.fixture(scope="module", autouse=True)
+def program(request: pytest.FixtureRequest) -> Iterator[list[str]]:
+    """The command of the program under test, which every server runs unless it is given another.
+
+    ticketingd is built first, unless the variable TICKETINGD names a build to use.
+    """
+    command = PYTHON if request.param == PYTHON_NAME else ticketingd()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ServerProcess, "command", staticmethod(lambda: [*command]))
+        for name in [name for name in os.environ if name.startswith("TICKETING_")]:
+            patch.delenv(name)
+        yield command
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as opened:
+        yield opened
+
+
+@pytest.fixture(params=["memory", "durable"])
+def mode(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
+    """The settings of a single server, with and without a data directory."""
+    return {"data_dir": str(tmp_path / "data")} if request.param == "durable" else {}

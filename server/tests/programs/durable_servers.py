@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import closing
 from pathlib import Path
 
+from ticketing_server.cluster import snapshot_file
+from ticketing_server.cluster.replica import Replica
+from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerProcess
+from ticketing_server.raft.configuration import Configuration
+from ticketing_server.raft.messages import HardState, Snapshot
+from ticketing_server.raft.saves import Save
+from ticketing_server.storage.store import Store
 
-from tests.patience import WAIT_S
-from tests.programs.flood import Flooder, acquire, frame, long_keys
+from tests.programs.flood import acquire, flooder, frame, long_keys
+from tests.programs.servers import Server
 
 FILLER = [acquire(1 + number, *long_keys(0, 16), wait_ms=0) for number in range(100)]
 """Requests that add 200 KB to the log, but at most one ticket to the table."""
@@ -18,31 +23,48 @@ LARGE_TABLE_SETS = 3_200
 """With this many sets of 16 keys, a snapshot is made by replaying the log."""
 
 
-def durable(command: list[str], path: Path, **settings: str) -> ServerProcess:
+def durable(path: Path, program: list[str] | None = None, **settings: str) -> Server:
     """Return a server that isn't started yet."""
-    server = ServerProcess(data_dir=str(path), **settings)
-    server.program = command
-    return server
+    return Server(program=program, data_dir=str(path), **settings)
 
 
-def make_table_large(server: ServerProcess) -> None:
+def write_snapshot(
+    path: Path, replica: Replica, index: int = 1, slot: int = 0, slots: int = 1
+) -> None:
+    """Create the directory of a node that is its cluster's only voter, and has only a snapshot."""
+    with closing(RealDirectory(path)) as directory:
+        store, _, _, identity = Store.open(directory, iter(range(slot + 1, 1_000)))
+        configuration = Configuration(bytes([slot]) * 16, ((slot, identity.node_id),), slots)
+        snapshot = Snapshot(index, 1, 0, configuration)
+        file = snapshot_file.encode(snapshot, replica.dump())
+        store.write([Save(1, HardState(1), snapshot, ())], install=file)
+
+
+def write_lone_voter(path: Path, slot: int) -> None:
+    """Create a node's data directory for a cluster whose other two slots are empty."""
+    replica = Replica()
+    replica.index = 1
+    write_snapshot(path, replica, slot=slot, slots=3)
+
+
+def make_table_large(server: Server) -> None:
     sets = ([b"%d/%d" % (one, key) for key in range(16)] for one in range(LARGE_TABLE_SETS))
-    with closing(Flooder(server)) as client:
-        ops = client.send(acquire(1 + at, *keys, wait_ms=0) for at, keys in enumerate(sets))
+    with flooder(server) as client:
+        ops = client.execute(acquire(1 + at, *keys, wait_ms=0) for at, keys in enumerate(sets))
     assert ops == bytes([c.REPLY_GRANTED]) * LARGE_TABLE_SETS
 
 
-def outrun_the_trailing_log(leader: ServerProcess) -> None:
+def outrun_the_trailing_log(leader: Server) -> None:
     """Write more entries than a node keeps for its followers after a snapshot."""
-    with closing(Flooder(leader)) as client:
+    with flooder(leader) as client:
         for _ in range(90):
-            client.send(FILLER)
+            client.execute(FILLER)
 
 
-def answer(server: ServerProcess, key: bytes) -> int:
+def answer(server: Server, key: bytes) -> int:
     """Try to acquire a key as a new client, and return the kind of the reply."""
-    with closing(Flooder(server)) as client:
-        return client.send([acquire(1, key, wait_ms=0)])[0]
+    with flooder(server) as client:
+        return client.execute([acquire(1, key, wait_ms=0)])[0]
 
 
 def inspect(request_id: int, key: bytes) -> bytes:
@@ -56,14 +78,6 @@ def holder_tokens(body: bytes) -> list[int]:
         tokens.append(int.from_bytes(rest[:8]))
         rest = rest[15 + rest[14] :]
     return tokens
-
-
-def gauge(server: ServerProcess, name: str) -> float:
-    """Return the sum of the samples whose name and labels begin with `name`."""
-    pattern = rf"^ticketing_{re.escape(name)}(?:{{.*}})? (\S+)$"
-    values = re.findall(pattern, server.get("/metrics", WAIT_S), re.MULTILINE)
-    assert values, f"there is no metric {name}"
-    return sum(map(float, values))
 
 
 def contents(path: Path) -> dict[Path, bytes | None]:

@@ -1,25 +1,20 @@
-"""A client that sends requests in bulk, to fill a server."""
+"""Builds requests that a client sends in bulk, to fill a server."""
 
 from __future__ import annotations
 
-import hmac
 import itertools
-import os
-import socket
 import ssl
 import struct
-from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerProcess
 
-WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+from tests.plain_client import PlainClient
+from tests.programs.servers import Server
+
 HOUR_MS = 3_600_000
-BATCH = 5000
-LAST_ID = 2**64 - 1
-SIGN_OF_LIFE = (c.REPLY_DROPPED, bytes(8) + bytes([c.DROP_LEASE_OVER]))
-"""What a server sends while a reply is delayed, for example by the replay of a long log."""
+CLIENT_IDS = itertools.count(1_000_000)
+"""Above the ids that tests give to their other clients."""
 
 
 def frame(op: int, request_id: int, body: bytes) -> bytes:
@@ -51,58 +46,12 @@ def long_keys(number: int, count: int) -> list[bytes]:
     return [b"%064d%064d" % (number, place) for place in range(count)]
 
 
-def memory_bytes(server: ServerProcess, field: str = "VmRSS") -> int:
+def memory_bytes(server: Server, field: str = "VmRSS") -> int:
     status = Path(f"/proc/{server.pid}/status").read_text()
     return 1024 * int(status.partition(f"{field}:")[2].split()[0])
 
 
-class Flooder:
-    """A connection to a server that has no secret."""
-
-    _ids = itertools.count(1_000_000)
-    """Above the ids that tests give to their other clients."""
-
-    def __init__(self, server: ServerProcess, tls: ssl.SSLContext | None = None) -> None:
-        self.socket = socket.create_connection(server.address, WAIT_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls is not None:
-            self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
-        self._input = self.socket.makefile("rb")
-        greeting, label = self._input.read(c.GREETING_BYTES), b"x" * c.LABEL_BYTES_MAX
-        head = struct.pack("!BQI16x", c.PROTOCOL_VERSION, next(self._ids), 1)
-        mac = hmac.digest(b"", c.MAC_CONTEXT_CLIENT + greeting + head + label, "sha256")
-        hello = head + mac + label
-        self.socket.sendall(struct.pack("!BH", c.OP_HELLO, len(hello)) + hello)
-        assert next(self._replies())[0] == c.REPLY_WELCOME
-
-    def _replies(self) -> Iterator[tuple[int, bytes]]:
-        while True:
-            op, length = struct.unpack("!BH", self._read(3))
-            if (reply := (op, self._read(length))) != SIGN_OF_LIFE:
-                yield reply
-
-    def _read(self, count: int) -> bytes:
-        data = self._input.read(count)
-        if len(data) < count:
-            raise ConnectionError("the server has closed the connection")
-        return data
-
-    def send(self, requests: Iterable[bytes]) -> bytes:
-        """Send requests, wait until the server has executed them, and return the replies' ops."""
-        ops, requests = bytearray(), iter(requests)
-        while batch := list(itertools.islice(requests, BATCH)):
-            self.socket.sendall(b"".join(batch) + frame(c.OP_INSPECT, LAST_ID, b"-"))
-            for op, body in self._replies():
-                if op == c.REPLY_HOLDERS and body.startswith(LAST_ID.to_bytes(8)):
-                    break
-                ops.append(op)
-        return bytes(ops)
-
-    def ask(self, requests: list[bytes]) -> Iterator[tuple[int, bytes]]:
-        """Send requests that never wait, and yield each reply's op and body as it arrives."""
-        self.socket.sendall(b"".join(requests))
-        return itertools.islice(self._replies(), len(requests))
-
-    def close(self) -> None:
-        self._input.close()
-        self.socket.close()
+def flooder(server: Server, tls: ssl.SSLContext | None = None) -> PlainClient:
+    """Connect a new client, with the longest label, to a server that has no secret."""
+    label, number = "x" * c.LABEL_BYTES_MAX, next(CLIENT_IDS)
+    return PlainClient(server.address, tls=tls, label=label, client_id=number, version=5)

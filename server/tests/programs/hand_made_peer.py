@@ -16,11 +16,11 @@ from ticketing_server.peers.handshake import BULK, CONTROL, NONCE_BYTES, Handsha
 from ticketing_server.peers.messages import CardExtras
 from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
-from ticketing_server.testing import ServerProcess, free_ports
+from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, eventually
+from tests.programs.servers import CLUSTER_SECRET, Server
 
-SECRET = "the-cluster-secret-of-these-tests"
 CARD = Hello(
     0, 0, b"", 11, 1, 1, 3, True, b"", b"127.0.0.1:1", (1, TABLE_VERSION),
     extras=CardExtras(is_alone=False),
@@ -87,9 +87,7 @@ class Connection:
 class Beside:
     """A node that isn't started yet. In slot 0 it dials the peer, and in slot 2 it is dialled."""
 
-    def __init__(
-        self, stack: ExitStack, command: list[str], folder: Path, slot: int, host: str = "127.0.0.1"
-    ) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, slot: int, host: str = "127.0.0.1") -> None:
         self._stack, self.slot = stack, slot
         ports = free_ports(6)
         self.address, self.client_address = (
@@ -104,18 +102,16 @@ class Beside:
         self.data = folder / "data"
         self.exit_code = 0
         """What the test expects in the end."""
-        self.node = ServerProcess(
-            env={CLUSTER_SECRET_ENV: SECRET}, cluster=self.members, slot=str(slot),
+        self.node = Server(
+            env={CLUSTER_SECRET_ENV: CLUSTER_SECRET}, cluster=self.members, slot=str(slot),
             data_dir=str(self.data),
         )  # fmt: skip
-        self.node.program = command
         stack.enter_context(closing(self.node))
-        stack.callback(lambda: print(self.node.log))  # pytest shows it if the test fails.
 
     def connect(self) -> socket.socket:
         return self._stack.enter_context(socket.create_connection(self.address, WAIT_S))
 
-    def open(self, channel: int, pair: int = 0, secret: str = SECRET, **card) -> Connection:
+    def open(self, channel: int, pair: int = 0, secret: str = CLUSTER_SECRET, **card) -> Connection:
         """Dial the node or let it dial, and begin a handshake. `card` changes the peer's card."""
 
         def hello(channel: int, pair: int) -> Hello:

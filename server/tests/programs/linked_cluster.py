@@ -13,7 +13,7 @@ from pathlib import Path
 from ticketing_server.peers import frames
 
 from tests.patience import WAIT_S
-from tests.programs.servers import ThreadCluster
+from tests.programs.servers import Cluster, Server
 
 Carry = Callable[[int, int, frames.Frame], Iterable[tuple[float, frames.Frame]]]
 """Takes the slots of the sender and the receiver, and a frame. Returns what arrives instead, each
@@ -24,9 +24,8 @@ def at_once(sender: int, receiver: int, frame: frames.Frame) -> list[tuple[float
     return [(0, frame)]
 
 
-class LinkedCluster(ThreadCluster):
+class LinkedCluster(Cluster):
     def __init__(self, folder: Path) -> None:
-        super().__init__(folder)
         self.carry: Carry = at_once
         self.hides_hang_ups_of: int | None = None
         """The slot whose peers don't learn that it has closed a connection."""
@@ -36,22 +35,20 @@ class LinkedCluster(ThreadCluster):
         self._thread = threading.Thread(target=asyncio.run, args=(self._relay(),), daemon=True)
         self._thread.start()
         assert self._listens.wait(WAIT_S)
+        super().__init__(folder)
 
     def __exit__(self, *error: object) -> None:
         try:
-            self.stop()
+            super().__exit__()
         finally:
             self._has_ended.set()
             self._thread.join(WAIT_S)
 
-    def start(self, *slots: int, **settings: str) -> None:
-        for slot in slots:
-            members = self.members.split(",")
-            for peer in range(slot + 1, 3):
-                members[peer] = (
-                    f"127.0.0.1:{self._relays[slot, peer]}/{members[peer].split('/')[1]}"
-                )
-            super().start(slot, cluster=",".join(members), **settings)
+    def node(self, slot: int, **settings: str) -> Server:
+        members = self.members.split(",")
+        for peer in range(slot + 1, 3):
+            members[peer] = f"127.0.0.1:{self._relays[slot, peer]}/{self.addresses[peer]}"
+        return super().node(slot, cluster=",".join(members), **settings)
 
     async def _relay(self) -> None:
         servers = []

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ServerProcess
 
 from tests.patience import eventually
+from tests.programs.servers import Server
 
 THREADS = "clone,clone3,?fork,?vfork"
 OPENS = "openat,?open"
@@ -45,7 +45,7 @@ def injected(pid: int, calls: str, fault: str, *more: str) -> Iterator[None]:
             tracer.kill()
 
 
-def logs(server: ServerProcess, text: str) -> None:
+def logs(server: Server, text: str) -> None:
     """Wait for a text in the log of a server that must keep running."""
     eventually(lambda: text in server.log or not server.alive, f"the server logs {text!r}")
     assert server.alive, server.log

@@ -1,80 +1,228 @@
-"""Runs the nodes of a cluster on threads, which start faster than processes."""
+"""Starts the program under test alone or as a cluster, and looks at it as an operator would."""
 
 from __future__ import annotations
 
 import json
-import shutil
+import re
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Self
 
-from ticketing_server.testing import ServerProcess, ServerThread, free_ports
+import pytest
+from ticketing_server.driver.environment import clean_environment
+from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
+from ticketing_server.testing import ClusterProcesses, ServerBroken, ServerProcess, free_ports
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
+from tools import daemon_build
+
+PYTHON = ServerProcess.command()
+CONSOLE = {"http_host": "localhost"}
+"""Without it, ticketingd has no console, and in memory mode no /status."""
+ADMIN = {"admin_listen": "127.0.0.1:0"}
+CLUSTER_SECRET = "the-cluster-secret-of-these-tests"
 
 
-class ThreadCluster:
-    """Three slots with fixed addresses. A slot's node may use any directory in `folder`."""
+def ticketingd() -> list[str]:
+    try:
+        return [daemon_build.daemon()]
+    except SystemExit as missing:
+        pytest.skip(str(missing))
 
-    def __init__(self, folder: Path) -> None:
-        ports = free_ports(6)
-        self.members = ",".join(f"127.0.0.1:{ports[n]}/127.0.0.1:{ports[n + 3]}" for n in range(3))
-        self.folder = folder
-        self.nodes: dict[int, ServerThread] = {}
+
+def program_name() -> str:
+    return PYTHON_NAME if ServerProcess.command() == PYTHON else TICKETINGD_NAME
+
+
+def run(
+    *words: str, program: list[str] | None = None, cwd: Path | None = None, **variables: str
+) -> subprocess.CompletedProcess[str]:
+    """Run the program to its end."""
+    command, env = [*(program or ServerProcess.command()), *words], clean_environment() | variables
+    return subprocess.run(command, env=env, cwd=cwd, capture_output=True, text=True, timeout=WAIT_S)
+
+
+class Server(ServerProcess):
+    """A process whose log outlasts it. It fails the test if it ends with a bug unnoticed."""
+
+    def __init__(
+        self, secret: str = "", env: dict[str, str] | None = None, program: list[str] | None = None,
+        **settings: str
+    ) -> None:  # fmt: skip
+        super().__init__(secret, env, **settings)
+        self.program = program or self.program
+        self._env.setdefault("NOTIFY_SOCKET", f"{self._folder.name}/notify")
+        self.is_running = False
+        """Whether the test has started the process, and hasn't seen it end."""
+        self._last_log: str | None = None
+
+    @property
+    def log(self) -> str:
+        return super().log if self._last_log is None else self._last_log
+
+    def begin(self) -> None:
+        super().begin()
+        self.is_running = True
+
+    def wait(self) -> int:
+        self.is_running = False
+        return super().wait()
+
+    def kill(self) -> None:
+        self.is_running = False
+        super().kill()
+
+    def stop(self) -> None:
+        has_bug = self.alive and self.terminate() == 1
+        self.close()
+        assert not has_bug
+
+    def close(self) -> None:
+        has_bug = self.is_running and self._started().poll() == 1
+        self.kill()
+        if self.process and self._last_log is None:
+            self._last_log = self.log
+            print(self.log, file=sys.__stderr__)  # pytest shows it if the test fails.
+        super().close()
+        assert not has_bug
+
+    def refusal(self) -> str:
+        """Check that the server refuses its data directory, and return what it says."""
+        with closing(self):
+            self.begin()
+            assert self.wait() == 4
+            assert not re.search(" has started| is ready", self.log)
+            return self.log
+
+    def reload(self) -> None:
+        """Send SIGHUP, and wait until the server has read its files."""
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            systemd.settimeout(WAIT_S)
+            systemd.bind(self._env["NOTIFY_SOCKET"])
+            self.send_signal(signal.SIGHUP)
+            while not systemd.recv(99).startswith(b"RELOADING"):
+                pass
+            assert systemd.recv(99).startswith(b"READY")
+        Path(self._env["NOTIFY_SOCKET"]).unlink()
+
+    def logged(self, pattern: str) -> str:
+        """Return the lines of the log so far that match."""
+        return "".join(line for line in self.log.splitlines(True) if re.search(pattern, line))
+
+    def logs(self, pattern: str) -> str:
+        """Wait for lines that match, because a thread writes the log, and return them."""
+        eventually(lambda: self.logged(pattern), f"the server logs {pattern!r}")
+        return self.logged(pattern)
+
+    def address_of(self, setting: str) -> tuple[str, int]:
+        host, _, port = self.values(setting)[0].rpartition(":")
+        return host, int(port)
+
+
+def status(server: ServerProcess) -> dict[str, Any]:
+    return json.loads(server.get("/status", WAIT_S))
+
+
+def state(node: ServerProcess) -> tuple[int, str]:
+    """Return the last entry that a node has applied, and its checksum."""
+    page = status(node)["node"]
+    return page["applied"], page["checksum"]
+
+
+def gauge(server: ServerProcess, name: str) -> float:
+    """Return the sum of the samples whose name and labels begin with `name`."""
+    pattern = rf"^ticketing_{re.escape(name)}(?:{{.*}})? (\S+)$"
+    values = re.findall(pattern, server.get("/metrics", WAIT_S), re.MULTILINE)
+    assert values, f"there is no metric {name}"
+    return sum(map(float, values))
+
+
+def node_settings(folder: Path) -> list[dict[str, str]]:
+    """Return the settings of three nodes, for tests that start them in their own way."""
+    ports = free_ports(6)
+    members = ",".join(f"127.0.0.1:{ports[n]}/127.0.0.1:{ports[n + 3]}" for n in range(3))
+    return [{"cluster": members, "slot": f"{n}", "data_dir": f"{folder}/{n}"} for n in range(3)]
+
+
+class Cluster(ClusterProcesses):
+    """Nodes that aren't started yet. The end of a `with` block kills them."""
+
+    nodes: list[Server]
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *error: object) -> None:
-        self.stop()
+        with ExitStack() as stack:
+            for node in self.nodes:
+                stack.callback(node.close)
+
+    @property
+    def members(self) -> str:
+        return self._cluster
+
+    @property
+    def running(self) -> list[Server]:
+        return [node for node in self.nodes if node.is_running]
 
     def path(self, slot: int) -> str:
-        return str(self.folder / f"node{slot}")
+        return str(self._folder / str(slot))
 
-    def start(self, *slots: int, **settings: str) -> None:
+    def node(self, slot: int, **settings: str) -> Server:
+        """Return a new process for a slot, which isn't started yet."""
+        place = {"cluster": self.members, "slot": str(slot), "data_dir": self.path(slot)}
+        settings = {"listen": self.addresses[slot], **place, **self._settings, **settings}
+        env = {} if "cluster_secret_file" in settings else {CLUSTER_SECRET_ENV: CLUSTER_SECRET}
+        return Server(self.secret, env, **settings)
+
+    def _node(self, slot: int) -> Server:
+        return self.node(slot)
+
+    def launch(self, *slots: int, **settings: str) -> None:
+        """Start new processes, with empty logs, in some slots."""
         for slot in slots:
-            flags = {"data_dir": self.path(slot), "cluster": self.members, "slot": str(slot)}
-            self.nodes[slot] = ServerThread(**flags | settings)
-            self.nodes[slot].start()
-
-    def stop(self, *slots: int) -> None:
-        """Stop the nodes in these slots, by default all."""
-        for slot in slots or tuple(self.nodes):
-            self.nodes.pop(slot).stop()
-
-    def wipe(self, *slots: int) -> None:
+            self.nodes[slot].close()
+            self.nodes[slot] = self.node(slot, **settings)
+            self.nodes[slot].begin()
         for slot in slots:
-            shutil.rmtree(self.path(slot))
+            try:
+                self.nodes[slot].wait_ready()
+            except ServerBroken:
+                # Its peers may have stopped it at once, which removes its ready file.
+                if " has started" not in self.nodes[slot].log:
+                    raise
 
-    def leader(self) -> ServerThread:
+    def leading(self) -> Server:
         """Wait until every running node is ready, and return the leader."""
-        leaders: list[ServerThread] = []
+        leaders: list[Server] = []
 
         def look() -> bool:
-            wait_until_ready(*self.nodes.values())
-            leaders.extend(n for n in self.nodes.values() if status(n)["node"]["role"] == "leader")
+            wait_until_ready(*self.running)
+            leaders.extend(n for n in self.running if status(n)["node"]["role"] == "leader")
             return bool(leaders)
 
         eventually(look, "a node leads")
         return leaders[0]
 
+    def stop(self, *slots: int) -> None:
+        """Stop the nodes in these slots, by default all."""
+        for node in [self.nodes[slot] for slot in slots] or self.running:
+            assert node.terminate() in (0, 4), node.log
 
-def status(server: ServerThread) -> dict[str, Any]:
-    """Return the /status page."""
-    page: dict[str, Any] = json.loads(server.get("/status"))
-    return page
-
-
-def logged(server: ServerThread, text: str) -> str:
-    """Return the log lines that contain `text`."""
-    return "".join(line for line in server.log_lines if text in line)
+    def wipe(self, *slots: int) -> None:
+        for slot in slots:
+            super().wipe(slot)
 
 
-def exit_code(server: ServerThread | ServerProcess) -> int:
-    """Wait until the server has stopped by itself, and return its exit code."""
-    if isinstance(server, ServerProcess):
-        return server._started().wait(WAIT_S)
-    thread, service = server._thread, server._service
-    assert thread is not None
-    assert service is not None
-    eventually(lambda: not thread.is_alive(), "the server exits")
-    return service.exit_code
+@contextmanager
+def running_cluster(secret: str = "", **settings: str) -> Iterator[Cluster]:
+    with TemporaryDirectory() as folder, Cluster(Path(folder), 3, secret, **settings) as cluster:
+        cluster.start()
+        yield cluster

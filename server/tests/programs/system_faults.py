@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ServerProcess
+
+from tests.programs.servers import Server
 
 HANG = "hang"
 
@@ -16,7 +17,7 @@ HANG = "hang"
 class SystemFaults:
     """The faults of the servers that it is attached to. They can change while the servers run."""
 
-    def __init__(self, folder: Path, *servers: ServerProcess) -> None:
+    def __init__(self, folder: Path, *servers: Server) -> None:
         if sys.platform != "linux" or shutil.which("cc") is None:
             pytest.skip("these faults need Linux and a C compiler")
         folder.mkdir()

@@ -17,16 +17,16 @@ from ticketing_server.settings.table import BY_NAME, SETTINGS, Settings
 GOOD_SECRET = "0123456789abcdef0123456789abcdef"
 
 
-def settings_of(env: dict[str, str] | None = None, **flags: str | list[str]) -> Settings:
+def settings_of(env: dict[str, str] | None = None, load=load, **flags: str | list[str]) -> Settings:
     """Load the settings as if `flags` had been passed on the command line."""
     texts = {k.replace("_", "-"): [v] if isinstance(v, str) else v for k, v in flags.items()}
     return load(gather(texts, env or {}))
 
 
-def refusal_of(env: dict[str, str] | None = None, **flags: str | list[str]) -> str:
+def refusal_of(env: dict[str, str] | None = None, load=load, **flags: str | list[str]) -> str:
     """Return the error message for these invalid settings."""
     with pytest.raises(SettingsError) as caught:
-        settings_of(env, **flags)
+        settings_of(env, load, **flags)
     return str(caught.value)
 
 

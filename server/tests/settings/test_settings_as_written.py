@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -202,36 +201,3 @@ def test_no_advice_overwrites_a_secret_file(
     Path("ticketing.secret").write_text(f"{GOOD_SECRET} \n")
     assert ">" not in refusal_of(secret_file="ticketing.secret")
     assert ">" not in refusal_of(listen="0.0.0.0:1")
-
-
-@pytest.mark.parametrize(
-    ("form", "encoding"),
-    [
-        ("{}\r\n", "utf-8-sig"),
-        ("{}\r\n", "utf-16"),
-        ("# for the console\n\n {} \n", "utf-8"),
-        ("default:exact {}", "utf-8"),
-    ],
-)
-def test_a_token_file_reads_like_the_clean_one(form: str, encoding: str, tmp_path: Path) -> None:
-    path = tmp_path / "token"
-    path.write_bytes(form.format(GOOD_SECRET).encode(encoding))
-    settings = settings_of(http_token_file=str(path))
-    assert replace(settings, http_token_file=None) == replace(settings_of(), http_token=GOOD_SECRET)
-
-
-@pytest.mark.parametrize(
-    ("form", "cause"),
-    [
-        ('"{}"', "line 1: the secret is in quotes"),
-        ("{} # prod", "line 1: it seems to end with a comment"),
-        ("TOKEN={}", "line 1: it looks like the assignment"),
-        ("{0}\n{0}", "line 2: the file must contain only one token"),
-    ],
-)
-def test_a_token_that_could_mean_two_is_refused(form: str, cause: str, tmp_path: Path) -> None:
-    path = tmp_path / "token"
-    path.write_text(form.format(GOOD_SECRET))
-    message = refusal_of(http_token_file=str(path))
-    assert cause in message
-    assert GOOD_SECRET not in message

@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from collections.abc import Coroutine, Iterator
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.parse import urlencode
-from urllib.request import urlopen
 
 import pytest
 from ticketing_server.dispatcher.interface import Counters, KeyPage
 from ticketing_server.driver.walker import Walker
-from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.reports import Histogram
 from ticketing_server.testing import ServerThread
@@ -26,7 +21,6 @@ from ticketing_server.web.metrics import ServerState
 from ticketing_server.web.queries import Queries
 from ticketing_server.web.site import Request
 
-from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
 from tests.web.http_pages import ManualClock
 
@@ -40,13 +34,6 @@ def counters(requests: int, waits: list[int], tickets: int = 0) -> Counters:
         tickets=tickets,
         wait={"granted": Histogram((SECOND, 2 * SECOND), waits)},
     )
-
-
-def get(server: ServerThread, name: str, **query: Any) -> dict[str, Any]:
-    url = f"{server.http_url}/console/{name}?{urlencode(query)}"
-    with urlopen(url, timeout=WAIT_S) as answer:
-        found: dict[str, Any] = json.load(answer)
-    return found
 
 
 def test_rates_and_waits_come_from_the_differences() -> None:
@@ -208,69 +195,3 @@ def test_the_overview_gets_its_keys_even_if_they_take_longer_than_it_waits() -> 
         return dispatcher.searches
 
     assert asyncio.run(run()) == 1
-
-
-def test_keys_and_their_queues() -> None:
-    with ServerThread() as server, PlainClient(server.address, label="api-1;go/1") as holder:
-        for number in range(60):
-            holder.hold(b"key %d" % number)
-        with PlainClient(server.address, client_id=2, label="api-2;rust/1") as waiter:
-            for _ in range(101):
-                waiter.acquire(b"key 7", wait_ms=c.WAIT_MS_FOREVER)
-            waiter.ping()
-            first = get(server, "keys")
-            second = get(server, "keys", after=first["after"])
-            found = first["keys"] + second["keys"]
-            assert [len(first["keys"]), len(second["keys"])] == [50, 10]
-            assert (second["matching"], second["passed"], second["after"]) == (60, 50, None)
-            assert len({row["key"] for row in found}) == 60
-            assert (found[0]["key"], found[0]["waiters"]) == (r"key\x207", 101)
-            assert found[0]["ticket"]["label"] == "api-1;go/1"
-            # A search finds the key whether or not its special characters are escaped.
-            for text in (r"key\x205", "key 5"):
-                assert get(server, "keys", text=text)["matching"] == 11
-            queue = get(server, "key", key=r"key\x207")
-            rest = get(server, "key", key=r"key\x207", after=queue["after"])
-            assert [len(queue["queue"]), len(rest["queue"]), rest["after"]] == [100, 1, None]
-            assert queue["queue"][0]["label"] == "api-2;rust/1"
-            overview = get(server, "overview")
-            assert (overview["waiters"], overview["longest_queue"]) == (101, 101)
-            assert overview["oldest_waiter"]["keys"] == [r"key\x207"]
-            free = get(server, "key", key="free")
-            assert (free["ticket"], free["waiters"], free["queue"]) == (None, 0, [])
-
-
-def test_a_wrong_parameter_is_refused() -> None:
-    wrong = [("keys", {"after": text}) for text in ("x", "1:6", "1:zz", "1:é")]
-    wrong += [("key", {"key": key}) for key in ("", "k" * (c.KEY_BYTES_MAX + 1))]
-    wrong += [("key", {"key": "k", name: "1.5"}) for name in ("after", "holders_after")]
-    with ServerThread() as server:
-        for name, query in wrong:
-            with pytest.raises(HTTPError, match="400") as refused:
-                get(server, name, **query)
-            refused.value.close()
-
-
-def test_a_search_puts_the_exact_key_first_and_finds_clients() -> None:
-    with (
-        ServerThread() as server,
-        PlainClient(server.address, label="billing-1;go/1") as holder,
-        PlainClient(server.address, client_id=2, label="mailer-2;rust/1") as other,
-    ):
-        for number in range(60):
-            holder.hold(b"eu/orders/42/%d" % number)
-        holder.hold(b"orders/42")
-        other.hold(b"outbox")
-        other.acquire(b"eu/orders/42/7", wait_ms=c.WAIT_MS_FOREVER)
-        other.ping()
-        first = get(server, "keys", text=" orders/42 ")
-        second = get(server, "keys", text=" orders/42 ", after=first["after"])
-        found = [row["key"] for row in first["keys"] + second["keys"]]
-        assert found[:2] == ["orders/42", "eu/orders/42/7"]
-        assert len(found) == len(set(found)) == 61
-        assert (first["exact"], second["passed"]) == (True, 50)
-        by_client = get(server, "keys", text="mailer", client="mailer")
-        assert [row["key"] for row in by_client["keys"]] == ["eu/orders/42/7", "outbox"]
-        assert not by_client["exact"]
-        assert get(server, "keys", text="mailer")["matching"] == 0
-        assert get(server, "keys", text="rust", client="rust")["matching"] == 0

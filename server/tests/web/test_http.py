@@ -1,10 +1,9 @@
-"""Tests the HTTP pages and their access control."""
+"""Tests the contents of the HTTP pages."""
 
 from __future__ import annotations
 
 import json
 import time
-from typing import Any
 
 import pytest
 from prometheus_client import ProcessCollector
@@ -15,50 +14,6 @@ from ticketing_server.web.status import ITEMS_MAX
 
 from tests.web.http_pages import EVIL, Pages
 
-TOKEN = "0123456789abcdef"
-
-
-class TestHost:
-    @pytest.mark.parametrize(
-        "host",
-        ["localhost", "LOCALHOST:5228", "127.0.0.1", "127.0.0.1:1", "[::1]:5228", "10.0.0.9:1"],
-    )
-    def test_own_names_and_plain_addresses(self, host: str) -> None:
-        assert Pages().get("/healthz", host=host).status == 200
-
-    @pytest.mark.parametrize(
-        "host",
-        [
-            "evil.example",
-            "evil.example:5228",
-            "127.0.0.1.evil.example",
-            "[localhost].evil.example",
-            "[::1].evil.example",
-            "localhost:80.evil.example",
-            "",
-            "a:b:c",
-        ],
-    )
-    @pytest.mark.parametrize("path", ["/", "/status?x=1", "/console/keys", "/console/main.js"])
-    def test_foreign_ones_see_no_keys(self, host: str, path: str) -> None:
-        pages = Pages()
-        answer = pages.get(path, host=host)
-        assert answer.status == 421
-        assert pages.denied == ["foreign_host"]
-
-    def test_scrapers_and_probes_may_use_any_name(self) -> None:
-        for path in ("/metrics", "/healthz", "/readyz"):
-            assert Pages().get(path, host="ticketing.prod.svc:5228").status == 200
-
-    def test_configured_names(self) -> None:
-        assert Pages(names=("locks.example.com",)).get("/", host="Locks.Example.com:80").status == (
-            200
-        )
-
-    def test_a_foreign_name_is_escaped_in_the_answer(self) -> None:
-        body = Pages().get("/", host=f"x{EVIL}\x1b").body
-        assert b"\x1b" not in body
-
 
 class TestPages:
     def test_probes(self) -> None:
@@ -68,19 +23,6 @@ class TestPages:
         pages.state.draining = True
         assert pages.get("/healthz").status == 200
         assert pages.get("/readyz").status == 503
-
-    def test_what_is_not_there(self) -> None:
-        assert Pages().get("/admin").status == 404
-        assert Pages().get("/../etc/passwd").status == 404
-
-    @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "OPTIONS", "TRACE"])
-    def test_nothing_can_be_changed(self, method: str) -> None:
-        answer = Pages().get("/status", method=method)
-        assert answer.status == 405
-        assert ("Allow", "GET, HEAD") in answer.headers
-
-    def test_a_query_is_ignored(self) -> None:
-        assert Pages().get("/status?x=1").status == 200
 
     def test_the_console_brings_everything_along(self) -> None:
         assets = load_assets()
@@ -104,36 +46,6 @@ class TestPages:
 
 
 class TestStatus:
-    @pytest.mark.parametrize("path", ["/status", "/console/keys"])
-    def test_beyond_loopback_without_a_token_it_is_refused(self, path: str) -> None:
-        answer = Pages().get(path, local=False)
-        assert answer.status == 403
-        assert b"--http-token-file" in answer.body
-
-    @pytest.mark.parametrize("header", ["forwarded", "x-forwarded-for", "x-real-ip"])
-    def test_behind_a_proxy_without_a_token_it_is_refused(self, header: str) -> None:
-        added: dict[str, Any] = {header: "10.0.0.9"}
-        assert Pages().get("/status", **added).status == 403
-        assert Pages(token=TOKEN).get("/status", **added).status == 401
-
-    def test_beyond_loopback_it_needs_the_token(self) -> None:
-        pages = Pages(token=TOKEN)
-        assert pages.get("/status", local=False, authorization=f"Bearer {TOKEN}").status == 200
-        assert pages.get("/status", local=False, authorization=f"bearer {TOKEN}").status == 200
-        for wrong in (f"Bearer {TOKEN}x", "Bearer", f"Basic {TOKEN}", TOKEN, "Bearer \xff", ""):
-            assert pages.get("/status", local=False, authorization=wrong).status == 401
-        assert pages.denied == ["unauthorized"] * 6
-
-    def test_a_token_is_asked_for_on_loopback_too(self) -> None:
-        """The access token is required even for loopback connections.
-
-        Such a connection may come from a local proxy that is forwarding a remote request.
-        """
-        pages = Pages(token=TOKEN)
-        assert pages.get("/status").status == 401
-        assert pages.get("/console/keys").status == 401
-        assert pages.get("/status", authorization=f"Bearer {TOKEN}").status == 200
-
     def test_no_client_id_is_shown(self) -> None:
         """The status page doesn't reveal client ids.
 
@@ -141,11 +53,6 @@ class TestStatus:
         The server would then reject all of the real client's connections as outdated.
         """
         assert str(2**63).encode() not in Pages().get("/status").body
-
-    def test_other_pages_do_not_need_it(self) -> None:
-        pages = Pages(token=TOKEN)
-        for path in ("/", "/metrics", "/healthz", "/readyz"):
-            assert pages.get(path, local=False).status == 200
 
     def test_what_it_shows(self) -> None:
         shown = json.loads(Pages().get("/status").body)

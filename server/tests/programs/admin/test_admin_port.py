@@ -8,10 +8,10 @@ import shutil
 import signal
 import socket
 import ssl
-import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable
 from contextlib import ExitStack
 from datetime import timedelta
+from http.client import HTTPResponse
 from pathlib import Path
 
 import pytest
@@ -19,28 +19,45 @@ from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED, AdminError
 from ticketing_server.admin.cli.over_grpc import OverGrpc
 from ticketing_server.admin.cli.target import Target
 from ticketing_server.admin.cli.transport import read_pems
-from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import Certificates, make_certificates
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin.admin_daemon import PROTO, Daemon, Start, request
-from tests.programs.admin.test_online import SECRET, Capture, output, refusal
+from tests.programs.admin_tool import at, from_json, output, refusal
+from tests.programs.marks import only_ticketingd
+from tests.programs.servers import ADMIN, Server, run
 
-pytestmark = pytest.mark.slow
+pytestmark = only_ticketingd("The Python server's port speaks gRPC; tests/admin covers it.")
 
+SECRET = "a-secret-of-administration"
 OTHER = "another-secret-of-administration"
 VARIABLE = {"TICKETING_ADMIN_SECRET": SECRET}
 
 
+PROTO = "Content-Type: application/proto"
+Start = Callable[..., Server]
+
+
 @pytest.fixture
-def start(program: str) -> Iterator[Start]:
-    with ExitStack() as stack:
-        yield lambda **settings: stack.enter_context(Daemon(program, **settings))
+def start(stack: ExitStack) -> Start:
+    return lambda **settings: stack.enter_context(Server(**ADMIN | settings))
 
 
-def logged(server: Daemon, pattern: str) -> None:
-    eventually(lambda: re.search(pattern, server.log), pattern)
+def request(name: str, *headers: str, method: str = "POST") -> bytes:
+    lines = [f"{method} /ticketing.admin.v1.Admin/{name} HTTP/1.1", *headers, "", ""]
+    return "\r\n".join(lines).encode()
+
+
+def connect(server: Server) -> socket.socket:
+    return socket.create_connection(server.address_of("admin-listen"), WAIT_S)
+
+
+def exchange(server: Server, data: bytes) -> tuple[int, bytes]:
+    """Send bytes to the admin port, and return the response's status and body."""
+    with connect(server) as connection, HTTPResponse(connection) as response:
+        connection.sendall(data)
+        response.begin()
+        return response.status, response.read()
 
 
 def tls(files: Certificates) -> dict[str, str]:
@@ -64,15 +81,16 @@ def test_no_request_that_a_web_page_can_send_drains_the_server(start: Start) -> 
         (421, request("Drain", PROTO, "Host: localhost.example.com")),
         (421, request("Drain", PROTO, "Host: 127.0.0.1.example.com")),
     ):
-        got, body = server.exchange(data)
+        got, body = exchange(server, data)
         assert (got, json.loads(body)["code"]) == (status, "permission_denied"), data
     for host in ("LOCALHOST.:1", "127.0.0.1", "[::1]:5229", socket.gethostname()):
-        assert server.exchange(request("Status", PROTO, f"Host: {host}"))[0] == 200
-    log = "".join(server.log_lines)
+        assert exchange(server, request("Status", PROTO, f"Host: {host}"))[0] == 200
+    eventually(lambda: server.log.count("admin_denied") == 13, "each is logged")
+    log = server.log
     assert log.count("admin_denied call=/ticketing.admin.v1.Admin/Drain peer=127.0.0.1:") == 13
     assert "admin_call" not in log
-    assert not server.counters().draining
-    assert server.exchange(request("Drain", PROTO))[0] == 200
+    assert not from_json("status", *at(server))["draining"]
+    assert exchange(server, request("Drain", PROTO))[0] == 200
     assert server.wait() == 0
 
 
@@ -88,8 +106,8 @@ def test_the_secret_and_the_sizes_are_checked_before_the_body_arrives(start: Sta
         ("invalid_argument", request("Drain", PROTO, bearer, "Content-Length: 1") + b"\xff"),
         ("invalid_argument", request("Drain", PROTO, bearer, "Long: " + "x" * 20_000)),
     ):
-        assert json.loads(server.exchange(data)[1])["code"] == code, data
-    assert server.exchange(request("Drain", PROTO, bearer))[0] == 200
+        assert json.loads(exchange(server, data)[1])["code"] == code, data
+    assert exchange(server, request("Drain", PROTO, bearer))[0] == 200
     assert server.wait() == 0
     assert server.log.count("admin_call") == 1
     assert "caller=default@127.0.0.1:" in server.log
@@ -99,8 +117,8 @@ def test_the_secret_and_the_sizes_are_checked_before_the_body_arrives(start: Sta
 def test_idle_connections_do_not_keep_an_operator_out(start: Start) -> None:
     server = start(env=VARIABLE)
     with ExitStack() as stack:
-        idle = [stack.enter_context(server.connect()) for _ in range(100)]
-        assert server.exchange(request("Status", PROTO))[0] == 401
+        idle = [stack.enter_context(connect(server)) for _ in range(100)]
+        assert exchange(server, request("Status", PROTO))[0] == 401
         idle[0].setblocking(False)
         assert idle[0].recv(1) == b""
 
@@ -111,36 +129,34 @@ def test_a_grpc_client_fails_and_the_log_says_why(
 ) -> None:
     files = make_certificates(tmp_path)
     server = start(**tls(files) if uses_tls else {})
-    target = Target(parse_address(server.at[1]), is_tls=uses_tls, ca=files.ca, timeout_s=WAIT_S)
+    target = Target(parse_address(at(server)[1]), is_tls=uses_tls, ca=files.ca, timeout_s=WAIT_S)
     client = OverGrpc(target, read_pems(target) if uses_tls else None)
     with pytest.raises(AdminError, match="gRPC says"):
         client.call("Drain", b"")
     client.close()
-    logged(server, "admin_denied .*the caller uses gRPC")
+    server.logs("admin_denied .*the caller uses gRPC")
 
 
 def test_only_the_servers_user_can_open_the_socket(
-    start: Start, tmp_path_factory: pytest.TempPathFactory, capsys: Capture
+    start: Start, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     path = tmp_path_factory.mktemp("unix") / "admin"
     server = start(admin_listen=f"unix:{path}", **tls(make_certificates(path.parent)))
     assert path.stat().st_mode & 0o777 == 0o600
-    logged(server, f"\n  admin      unix:{path}\n")
+    server.logs(f"^  admin      unix:{path}\n")
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(str(path))
         connection.sendall(request("Status", PROTO, "Host: any.name"))
         assert connection.recv(12) == b"HTTP/1.1 200"
-    output(capsys, "drain", *server.at)
+    output("drain", *at(server))
     assert server.wait() == 0
     assert not path.exists()
 
 
-def test_certificates_name_the_caller_and_are_reloaded(
-    start: Start, tmp_path: Path, capsys: Capture
-) -> None:
+def test_certificates_name_the_caller_and_are_reloaded(start: Start, tmp_path: Path) -> None:
     def words(files: Certificates) -> tuple[str, ...]:
         own = ("--tls-cert", str(files.client_cert), "--tls-key", str(files.client_key))
-        return *server.at, "--tls-ca", str(files.ca), *own
+        return *at(server), "--tls-ca", str(files.ca), *own
 
     def expiries() -> dict[str, str]:
         return dict(
@@ -161,7 +177,7 @@ def test_certificates_name_the_caller_and_are_reloaded(
     )
     context = ssl.create_default_context(cafile=old.ca)
     context.load_cert_chain(old.client_cert, old.client_key)
-    with context.wrap_socket(server.connect(), server_hostname="localhost") as connection:
+    with context.wrap_socket(connect(server), server_hostname="localhost") as connection:
         connection.sendall(request("Status", PROTO, "Host: locks.example.com"))
         assert connection.recv(12) == b"HTTP/1.1 200"
     before = expiries()
@@ -169,27 +185,25 @@ def test_certificates_name_the_caller_and_are_reloaded(
 
     (live / old.server_key.name).write_text("damaged")
     server.send_signal(signal.SIGHUP)
-    logged(server, "reload_failed what=admin: --admin-tls-key")
+    server.logs("reload_failed what=admin: --admin-tls-key")
     assert 'reload_failing{file="admin-tls"} 1' in server.get("/metrics")
-    output(capsys, "status", *words(old))
+    output("status", *words(old))
 
     shutil.copytree(tmp_path / "new", live, dirs_exist_ok=True)
     server.send_signal(signal.SIGHUP)
-    logged(server, "reloaded what=admin\n")
+    server.logs("reloaded what=admin\n")
     assert {use for use, end in expiries().items() if end != before[use]} == set(before) - {
         "server"
     }
     stale = words(Certificates(new.ca, new.ca, new.ca, old.client_cert, old.client_key))
-    assert refusal(capsys, NO_ANSWER, "drain", *stale).startswith("no TLS connection")
-    logged(server, "tls_failed")
-    output(capsys, "drain", *words(new))
+    assert refusal(NO_ANSWER, "drain", *stale).startswith("no TLS connection")
+    server.logs("tls_failed")
+    output("drain", *words(new))
     assert server.wait() == 0
     assert re.search(r"admin_call call=drain caller=\S.*@127.0.0.1:", server.log)
 
 
-def test_secrets_are_reloaded_but_never_shared_with_a_team(
-    start: Start, tmp_path: Path, capsys: Capture
-) -> None:
+def test_secrets_are_reloaded_but_never_shared_with_a_team(start: Start, tmp_path: Path) -> None:
     def write(name: str, text: str) -> str:
         (tmp_path / name).write_text(text)
         return str(tmp_path / name)
@@ -197,7 +211,7 @@ def test_secrets_are_reloaded_but_never_shared_with_a_team(
     def reload(name: str, text: str, pattern: str) -> None:
         write(name, text)
         server.send_signal(signal.SIGHUP)
-        logged(server, pattern)
+        server.logs(pattern)
 
     team = "the-secret-of-the-billing-team"
     server = start(
@@ -205,23 +219,23 @@ def test_secrets_are_reloaded_but_never_shared_with_a_team(
         secret_file=write("teams", f"billing {team}"),
         access_file=write("rules", "billing billing/"),
     )
-    status = ("status", *server.at, "--secret-file")
+    status = ("status", *at(server), "--secret-file")
     reload("admin", "short", "reload_failed what=admin: .*must have 16 to")
     reload("admin", f"ops {team}", "reload_failed what=admin: .*would also open administration")
     assert 'reload_failing{file="admin-secret-file"} 1' in server.get("/metrics")
-    output(capsys, *status, write("mine", SECRET))
-    assert "wrong secret" in refusal(capsys, REFUSED, *status, write("mine", team))
+    output(*status, write("mine", SECRET))
+    assert "wrong secret" in refusal(REFUSED, *status, write("mine", team))
     reload("admin", f"next {OTHER}", "reloaded what=admin names=next")
     assert 'reload_failing{file="admin-secret-file"} 0' in server.get("/metrics")
-    output(capsys, *status, write("mine", OTHER))
-    assert "wrong secret" in refusal(capsys, REFUSED, *status, write("mine", SECRET))
+    output(*status, write("mine", OTHER))
+    assert "wrong secret" in refusal(REFUSED, *status, write("mine", SECRET))
     reload("teams", f"billing {OTHER}", "reload_failed what=secrets: .*would also open admin")
 
 
 def test_the_port_is_closed_by_default(start: Start, tmp_path: Path) -> None:
     server = start(admin_listen="off", admin_tls_cert=str(tmp_path / "missing"))
     assert server.values("admin-listen") == []
-    logged(server, "--admin-tls-cert has no effect, because --admin-listen is off")
+    server.logs("--admin-tls-cert has no effect, because --admin-listen is off")
 
 
 @pytest.mark.parametrize(
@@ -255,16 +269,11 @@ def test_the_port_is_closed_by_default(start: Start, tmp_path: Path) -> None:
     ],
 )
 def test_settings(
-    program: str, tmp_path: Path, words: str, variables: dict[str, str], code: int, said: str
+    tmp_path: Path, words: str, variables: dict[str, str], code: int, said: str
 ) -> None:
     (tmp_path / "file").write_text("default billing/\n")
-    done = subprocess.run(
-        [program, "--print-settings", "--listen=127.0.0.1:0", *words.split()],
-        env=clean_environment() | variables,
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_S,
+    done = run(
+        "--print-settings", "--listen=127.0.0.1:0", *words.split(), cwd=tmp_path, **variables
     )
     assert done.returncode == code
     assert said in done.stdout + done.stderr

@@ -12,28 +12,27 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from ticketing_server.admin.cli import tables
 from ticketing_server.admin.cli.errors import REFUSED
-from ticketing_server.dispatcher import queries
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerThread
 
+from tests.patience import eventually
 from tests.plain_client import PlainClient
-from tests.programs.admin.test_online import Capture, output, refusal
+from tests.programs.admin_tool import output, refusal
 from tests.programs.console.test_actions import SECRET, post
-from tests.web.test_console_data import get
+from tests.programs.console.test_data import get
+from tests.programs.servers import ADMIN, CONSOLE, Server, gauge
 
 READERS = 45
 
 
 @pytest.fixture
-def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServerThread]:
-    monkeypatch.setattr(queries, "LOOKS_PER_STEP", 2)
-    monkeypatch.setattr(queries, "INFOS_PER_STEP", 3)
+def server(
+    mode: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Server]:
     (secret := tmp_path / "admin").write_text(SECRET)
     secret.chmod(0o600)
-    with ServerThread(
-        admin_listen="127.0.0.1:0", admin_secret_file=str(secret), keepalive="1h"
+    with Server(
+        admin_secret_file=str(secret), keepalive="1h", **ADMIN, **CONSOLE, **mode
     ) as running:
         monkeypatch.setenv("TICKETING_ADMIN_ADDRESS", running.values("admin-listen")[0])
         monkeypatch.setenv("TICKETING_ADMIN_SECRET", SECRET)
@@ -41,7 +40,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServerTh
 
 
 @pytest.fixture
-def tokens(server: ServerThread) -> Iterator[dict[str, list[int]]]:
+def tokens(server: Server) -> Iterator[dict[str, list[int]]]:
     """Interleave readers, a semaphore and locks, add two waiters, and return the tokens by key."""
     with ExitStack() as stack:
         web, late = (
@@ -60,7 +59,7 @@ def tokens(server: ServerThread) -> Iterator[dict[str, list[int]]]:
         waiter.send(
             c.OP_ACQUIRE_LIMITED, pack("!QIIH", 9, c.WAIT_MS_FOREVER, 60_000, 7) + b"catalog"
         )
-        waiter.ping()
+        eventually(lambda: gauge(server, "waiters") == 2, "both wait")
         found: dict[str, list[int]] = {}
         for ticket in tickets:
             found.setdefault(ticket.keys[0], []).append(ticket.token)
@@ -72,9 +71,7 @@ def limits(items: list[dict[str, Any]]) -> list[tuple[int | None, bool]]:
 
 
 @pytest.mark.parametrize("size", [1, 4, 100])
-def test_pages_list_every_holder_once(
-    tokens: dict[str, list[int]], capsys: Capture, size: int
-) -> None:
+def test_pages_list_every_holder_once(tokens: dict[str, list[int]], size: int) -> None:
     for words, expected in (
         ((), sorted(token for held in tokens.values() for token in held)),
         (("--key", "converter"), tokens["converter"]),
@@ -82,7 +79,7 @@ def test_pages_list_every_holder_once(
         listed, after = [], "0"
         while after is not None:
             asked = ("tickets", "--json", "--limit", str(size), "--after", after, *words)
-            page = json.loads(output(capsys, *asked))
+            page = json.loads(output(*asked))
             assert 1 <= len(page["tickets"]) <= size
             listed += [int(ticket["token"]) for ticket in page["tickets"]]
             after = page["next_after"]
@@ -90,22 +87,20 @@ def test_pages_list_every_holder_once(
 
 
 @pytest.mark.usefixtures("tokens")
-def test_the_command_shows_limits_only_for_shared_keys(capsys: Capture) -> None:
-    assert "LIMIT" not in output(capsys, "tickets", "--key", "a")
-    assert re.search(r"請求 サービス;python.* shared  catalog\n$", output(capsys, "tickets"))
-    assert re.findall(r"(\w+) +catalog$", output(capsys, "waiters"), re.MULTILINE) == ["1", "7"]
-    held = json.loads(output(capsys, "tickets", "--json", "--limit", "3"))["tickets"]
+def test_the_command_shows_limits_only_for_shared_keys() -> None:
+    assert "LIMIT" not in output("tickets", "--key", "a")
+    assert re.search(r"請求 サービス;python.* shared  catalog\n$", output("tickets"))
+    assert re.findall(r"(\w+) +catalog$", output("waiters"), re.MULTILINE) == ["1", "7"]
+    held = json.loads(output("tickets", "--json", "--limit", "3"))["tickets"]
     assert limits(held) == [(1, False), (None, True), (5, False)]
-    status = output(capsys, "status")
+    status = output("status")
     assert re.search(
         rf"^tickets +{READERS + 7}, of which {READERS + 3} are shared$", status, re.MULTILINE
     )
     assert re.search(r"^table version +2$", status, re.MULTILINE)
 
 
-def test_the_console_pages_a_keys_holders(
-    server: ServerThread, tokens: dict[str, list[int]]
-) -> None:
+def test_the_console_pages_a_keys_holders(server: Server, tokens: dict[str, list[int]]) -> None:
     pages = [get(server, "key", key="catalog")]
     while after := pages[-1]["holders_after"]:
         pages.append(get(server, "key", key="catalog", holders_after=after))
@@ -123,49 +118,15 @@ def test_the_console_pages_a_keys_holders(
     assert [row["key"] for row in found] == ["catalog"]
 
 
-def test_the_overview_begins_with_all_who_block_a_waiter(
-    server: ServerThread, tokens: dict[str, list[int]]
-) -> None:
-    def listed(limit: int) -> list[int]:
-        tickets, _ = server.call(lambda service: service.server.dispatcher.overview(limit))
-        return [ticket.token for ticket in tickets]
-
-    assert listed(10) == tokens["catalog"][:10]
-    assert sorted(listed(500)) == sorted(token for held in tokens.values() for token in held)
-
-
-def test_a_forced_release_ends_one_holder(
-    server: ServerThread, tokens: dict[str, list[int]], capsys: Capture
-) -> None:
+def test_a_forced_release_ends_one_holder(server: Server, tokens: dict[str, list[int]]) -> None:
     first, second, third = tokens["converter"]
-    alone = refusal(capsys, REFUSED, "force-release", "converter", "0")
+    alone = refusal(REFUSED, "force-release", "converter", "0")
     assert "has 3 holders, so give the token of the one to release" in alone
     assert post(server, "release", key="converter", reason="r")[1].startswith("Give the ticket's")
     for token in (first + 1, -1, 2**70):
         status, text = post(server, "release", key="converter", token=token, reason="r")
         assert status == 404
         assert f"has 3 holders, but none with token {token}" in text
-    assert str(second) in output(capsys, "force-release", "converter", str(second))
+    assert str(second) in output("force-release", "converter", str(second))
     assert post(server, "release", key="converter", token=third, reason="r")[0] == 200
     assert [one["token"] for one in get(server, "key", key="converter")["holders"]] == [str(first)]
-
-
-@pytest.mark.parametrize(
-    ("label", "shown"),
-    [
-        ("müller café", "müller café"),
-        ("👩\u200d💻", "👩\u200d💻"),
-        ("a\u202eb", r"a\xe2\x80\xaeb"),
-        ("bill\u200ding", r"bill\xe2\x80\x8ding"),
-        ("a\u00ad\U000e0041", r"a\xc2\xad\xf3\xa0\x81\x81"),
-        ("a  10.0.0.1", r"a\x20 10.0.0.1"),
-        ("a\u00a0b", r"a\xc2\xa0b"),
-    ],
-)
-def test_a_name_is_readable_but_hides_nothing(label: str, shown: str) -> None:
-    assert tables.name(label) == shown
-
-
-def test_wide_names_keep_the_columns_aligned() -> None:
-    table = tables.align(("NAME", "KEYS"), [("請求書", "k"), ("e\u0301", "k")])
-    assert table == "NAME    KEYS\n請求書  k\ne\u0301       k\n"

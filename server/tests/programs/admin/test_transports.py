@@ -12,10 +12,11 @@ import pytest
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import calls
 from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED
-from ticketing_server.testing import ServerThread
 
 from tests.patience import WAIT_S
-from tests.programs.admin.test_online import Capture, output, refusal
+from tests.programs.admin_tool import output, refusal
+from tests.programs.marks import only_python, starts_none
+from tests.programs.servers import Server
 
 STATE = pb.AppliedState(mode=pb.MODE_MEMORY, role=pb.ROLE_ALONE)
 
@@ -55,41 +56,46 @@ def _patient_with_connect(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(calls, "_HEAD_START_S", WAIT_S)
 
 
-def test_an_action_without_an_answer_is_not_repeated(capsys: Capture) -> None:
+@starts_none
+def test_an_action_without_an_answer_is_not_repeated() -> None:
     with scripted(STATUS, b"") as (where, called):
-        said = refusal(capsys, NO_ANSWER, "drain", "--address", where)
+        said = refusal(NO_ANSWER, "drain", "--address", where)
     assert said.startswith(f"{where} went away before it finished answering")
     assert called == ["Status", "Drain"]
 
 
-def test_a_refused_status_stops_the_command(capsys: Capture) -> None:
+@starts_none
+def test_a_refused_status_stops_the_command() -> None:
     denied = response(401, "json", b'{"code": "unauthenticated", "message": "no\\u001b"}')
     with scripted(denied) as (where, called):
-        assert refusal(capsys, REFUSED, "drain", "--address", where) == r"no\x1b"
+        assert refusal(REFUSED, "drain", "--address", where) == r"no\x1b"
     assert called == ["Status"]
 
 
-def test_a_backup_without_its_last_envelope_is_not_kept(capsys: Capture, tmp_path: Path) -> None:
+@starts_none
+def test_a_backup_without_its_last_envelope_is_not_kept(tmp_path: Path) -> None:
     message = pb.TakeSnapshotResponse(state=STATE, size=4, data=b"file").SerializeToString()
     cut = response(200, "connect+proto", len(message).to_bytes(5) + message)
     with scripted(STATUS, cut) as (where, _):
-        refusal(capsys, NO_ANSWER, "snapshot", str(tmp_path / "backup"), "--address", where)
+        refusal(NO_ANSWER, "snapshot", str(tmp_path / "backup"), "--address", where)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_connect_ignores_proxy_variables(capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
+@starts_none
+def test_connect_ignores_proxy_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     with scripted() as (proxy, _), scripted(STATUS, STATUS) as (where, _):
         for name in ("http_proxy", "https_proxy", "all_proxy"):
             monkeypatch.setenv(name, f"http://{proxy}")
         monkeypatch.setenv("no_proxy", "")
-        output(capsys, "status", "--address", where)
+        output("status", "--address", where)
 
 
-def test_grpc_is_used_while_connect_hangs(capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
+@only_python("ticketingd has no gRPC.")
+def test_grpc_is_used_while_connect_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     over = threading.Event()
     monkeypatch.setattr(calls, "_HEAD_START_S", 0.0)
     monkeypatch.setattr(calls, "discover", lambda *_: over.wait() and None)
-    with ServerThread(admin_listen="127.0.0.1:0") as server:
-        output(capsys, "drain", "--address", server.values("admin-listen")[0])
+    with Server(admin_listen="127.0.0.1:0") as server:
+        output("drain", "--address", server.values("admin-listen")[0])
     over.set()
-    assert "".join(server.log_lines).count("admin_call") == 1
+    assert server.log.count("admin_call") == 1

@@ -5,58 +5,54 @@ Each age is compared with the test's own clock readings around the grant and aro
 
 from __future__ import annotations
 
-import re
 import time
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 import ticketing.sync
-from ticketing_server.testing import ServerProcess, free_ports, running_cluster
+from ticketing_server.testing import free_ports
 
 from tests.programs.durable_servers import durable
+from tests.programs.marks import only_python
+from tests.programs.servers import Server, gauge, running_cluster
 
 pytestmark = pytest.mark.slow
 
 HELD_S = 0.2
 
 
-def age_s(server: ServerProcess) -> float:
-    (text,) = re.findall(r"\nticketing_oldest_ticket_age_seconds (\S+)", server.get("/metrics"))
-    return float(text)
+def age_s(server: Server) -> float:
+    return gauge(server, "oldest_ticket_age_seconds")
 
 
-@pytest.mark.parametrize("kind", ["python", "native", "durable", "ticketingd"])
-def test_the_age_counts_from_the_grant_of_the_oldest_ticket(
-    request: pytest.FixtureRequest, tmp_path: Path, kind: str
-) -> None:
-    if kind == "native":
-        pytest.importorskip("ticketing_engine")
-    settings = {"durable": {"data_dir": str(tmp_path)}, "ticketingd": {}}.get(kind)
-    with closing(ServerProcess(**{"engine": kind} if settings is None else settings)) as server:
-        if kind == "ticketingd":
-            server.program = [request.getfixturevalue("program")]
-        server.start()
-        with ticketing.sync.connect(server.url) as client:
-            assert age_s(server) == 0
-            old = client.acquire("old")
-            time.sleep(HELD_S)
-            asked_s = time.monotonic()
-            young = client.acquire("young")
-            old.extend(60.0)
-            assert age_s(server) >= HELD_S
-            old.release()
-            assert 0 < age_s(server) <= time.monotonic() - asked_s
-            young.release()
-            assert age_s(server) == 0
+def test_the_age_counts_from_the_grant_of_the_oldest_ticket(mode: dict[str, str]) -> None:
+    check_age(**mode)
 
 
-def test_the_age_survives_a_restart_without_the_downtime(
-    command: list[str], tmp_path: Path
-) -> None:
+@only_python("ticketingd has one lock table.")
+def test_the_python_table_agrees() -> None:
+    check_age(engine="python")
+
+
+def check_age(**settings: str) -> None:
+    with Server(**settings) as server, ticketing.sync.connect(server.url) as client:
+        assert age_s(server) == 0
+        old = client.acquire("old")
+        time.sleep(HELD_S)
+        asked_s = time.monotonic()
+        young = client.acquire("young")
+        old.extend(60.0)
+        assert age_s(server) >= HELD_S
+        old.release()
+        assert 0 < age_s(server) <= time.monotonic() - asked_s
+        young.release()
+        assert age_s(server) == 0
+
+
+def test_the_age_survives_a_restart_without_the_downtime(tmp_path: Path) -> None:
     listen = f"127.0.0.1:{free_ports(1)[0]}"
     with (
-        durable(command, tmp_path, listen=listen) as server,
+        durable(tmp_path, listen=listen) as server,
         ticketing.sync.connect(server.url, lease=600.0) as client,
     ):
         asked_s = time.monotonic()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import struct
 from collections.abc import Iterator
@@ -13,12 +14,14 @@ import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, client_mac
-from ticketing_server.settings.load import SettingsError, gather, load
+from ticketing_server.settings.load import SettingsError, gather
 from ticketing_server.settings.table import Settings
-from ticketing_server.testing import ServerThread
 
 from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
+from tests.programs.marks import only_python
+from tests.programs.servers import CONSOLE, PYTHON, Server, gauge
+from tests.programs.settings.comparing import load
 
 A, B, OPS = "the-secret-of-team-a", "the-secret-of-team-b", "the-secret-of-operators"
 NEW = "the-secret-of-a-new-team"
@@ -41,12 +44,12 @@ def loaded(folder: Path, **texts: str) -> Settings:
     return load(gather({name.replace("_", "-"): [text] for name, text in flags.items()}, {}))
 
 
-@pytest.fixture(params=["memory", "durable"])
-def server(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ServerThread]:
+@pytest.fixture
+def server(mode: dict[str, str], program: list[str], tmp_path: Path) -> Iterator[Server]:
     flags = write(tmp_path, secret_file=SECRETS, access_file=RULES)
-    if request.param == "durable":
-        flags["data_dir"] = str(tmp_path / "data")
-    with ServerThread(listen_v3="127.0.0.1:0", **flags) as running:
+    if program == PYTHON:
+        flags["listen_v3"] = "127.0.0.1:0"
+    with Server(**flags, **mode) as running:
         yield running
 
 
@@ -56,7 +59,7 @@ def forbidden(frame: tuple[int, bytes]) -> str:
     return body[9:].decode()
 
 
-def refusal(server: ServerThread, secret: str, client_id: int = 9) -> str:
+def refusal(server: Server, secret: str, client_id: int = 9) -> str:
     """Return the text of the `forbidden` error with which a handshake ends."""
     with PlainClient(server.address, hello=False) as client:
         frame = client.say_hello(secret, "test", client_id, number=2)
@@ -65,7 +68,7 @@ def refusal(server: ServerThread, secret: str, client_id: int = 9) -> str:
     return forbidden(frame)
 
 
-def verdict_of_version_3(server: ServerThread, secret: str) -> int:
+def verdict_of_version_3(server: Server, secret: str) -> int:
     with socket.create_connection(server.v3_address, WAIT_S) as sock:
         greeting = sock.recv(v3.GREETING_BYTES, socket.MSG_WAITALL)
         sock.sendall(client_mac(secret.encode(), greeting, FINGERPRINT_STANDALONE))
@@ -73,7 +76,7 @@ def verdict_of_version_3(server: ServerThread, secret: str) -> int:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_restricted_secret_uses_only_its_keys(server: ServerThread, version: int) -> None:
+def test_a_restricted_secret_uses_only_its_keys(server: Server, version: int) -> None:
     with (
         PlainClient(server.address, OPS) as owner,
         PlainClient(server.address, A, client_id=2, version=version) as team,
@@ -84,16 +87,17 @@ def test_a_restricted_secret_uses_only_its_keys(server: ServerThread, version: i
         for _ in range(2):
             assert forbidden(team.read_frame()).endswith(" a/")
         team.hold(b"a/1")
-    assert server.counters().tickets == 2
+    assert gauge(server, "tickets") == 2
 
 
-def test_version_3_is_only_for_secrets_with_all_keys(server: ServerThread) -> None:
+@only_python("ticketingd doesn't speak version 3.")
+def test_version_3_is_only_for_secrets_with_all_keys(server: Server) -> None:
     """REQ-ACCESS-ELSEWHERE"""
     assert verdict_of_version_3(server, A) == v3.VERDICT_REJECTED
     assert verdict_of_version_3(server, OPS) == v3.VERDICT_ACCEPTED
 
 
-def test_a_restricted_client_takes_over_only_from_its_own_prefix(server: ServerThread) -> None:
+def test_a_restricted_client_takes_over_only_from_its_own_prefix(server: Server) -> None:
     for client_id, secret in enumerate((B, OPS), start=1):
         with PlainClient(server.address, secret, client_id=client_id) as victim:
             assert "client id" in refusal(server, A, client_id)
@@ -107,9 +111,7 @@ def test_a_restricted_client_takes_over_only_from_its_own_prefix(server: ServerT
             assert first.read_frame()[1][8] == c.ERROR_TAKEN_OVER
 
 
-def test_a_reload_ends_the_connections_whose_rule_changed(
-    server: ServerThread, tmp_path: Path
-) -> None:
+def test_a_reload_ends_the_connections_whose_rule_changed(server: Server, tmp_path: Path) -> None:
     with (
         PlainClient(server.address, A, client_id=1) as moved,
         PlainClient(server.address, B, client_id=2) as dropped,
@@ -122,30 +124,29 @@ def test_a_reload_ends_the_connections_whose_rule_changed(
             assert [client.read_frame(), client.read_frame()] == [(c.REPLY_LEADER, b""), (0, b"")]
         kept.ping()
     assert "no rule" in refusal(server, B)
-    assert verdict_of_version_3(server, B) == v3.VERDICT_REJECTED
+    assert server.program != PYTHON or verdict_of_version_3(server, B) == v3.VERDICT_REJECTED
     with PlainClient(server.address, A, client_id=4) as again:
         again.hold(b"c/1")
-    assert server.counters().tickets == 2
-    log = "".join(server.log_lines)
-    assert "error settings: the secret 'b' has no rule" in log
-    assert "warning settings: line 3 of the access file has no effect" in log
+    assert gauge(server, "tickets") == 2
+    server.logs("error settings: the secret 'b' has no rule")
+    server.logs("warning settings: line 3 of the access file has no effect")
 
 
 @pytest.mark.parametrize("rules", ["a a/ b/\n", "", None])
 def test_a_broken_access_file_keeps_the_old_rules(rules: str | None, tmp_path: Path) -> None:
-    with ServerThread(**write(tmp_path, secret_file=SECRETS, access_file=RULES)) as server:
+    with Server(**write(tmp_path, secret_file=SECRETS, access_file=RULES)) as server:
         write(tmp_path, secret_file=f"b {B}\n", access_file=rules or "")
         if rules is None:
             (tmp_path / "access_file").unlink()
         server.reload()
-        assert f"reload_failed what=secrets: {tmp_path}/access_file" in "".join(server.log_lines)
+        server.logs(re.escape(f"reload_failed what=secrets: {tmp_path}/access_file"))
         with PlainClient(server.address, B) as client:
             client.acquire(b"a/1")
             assert forbidden(client.read_frame()).endswith(" b/")
 
 
 def test_the_secret_from_the_environment_is_called_default(tmp_path: Path) -> None:
-    with ServerThread(A, **write(tmp_path, access_file="default a/")) as server:
+    with Server(A, **write(tmp_path, access_file="default a/")) as server:
         write(tmp_path, access_file="default b/")
         server.reload()
         with PlainClient(server.address, A) as client:
@@ -181,7 +182,7 @@ def test_an_access_file_needs_secrets_and_may_name_more(tmp_path: Path) -> None:
     assert sum("has no effect, because no secret" in text for text in settings.warnings) == 2
 
 
-def is_let_in(server: ServerThread, setting: str, secret: str) -> bool:
+def is_let_in(server: Server, setting: str, secret: str) -> bool:
     page, data = ("/status", None) if "token" in setting else ("/console/release", b"")
     headers = {"Authorization": f"Bearer {secret}", "Origin": server.http_url}
     try:
@@ -196,19 +197,19 @@ def is_let_in(server: ServerThread, setting: str, secret: str) -> bool:
 def test_no_reload_lets_a_restricted_secret_open_more(setting: str, tmp_path: Path) -> None:
     """REQ-ACCESS-ELSEWHERE"""
     flags = write(tmp_path, secret_file=SECRETS, access_file=RULES, **{setting: OPS})
-    with ServerThread(**flags) as server:
+    with Server(**flags, **CONSOLE) as server:
         write(tmp_path, **{setting: A})
         server.reload()
         assert [is_let_in(server, setting, secret) for secret in (A, OPS)] == [False, True]
         write(tmp_path, access_file=RULES.replace("ops *", "ops o/"))
         server.reload()
-        assert "'ops' is restricted, but would also open" in "".join(server.log_lines)
+        server.logs("'ops' is restricted, but would also open")
 
 
 def test_a_refused_rule_does_not_keep_a_removed_admin_secret(tmp_path: Path) -> None:
     admins = f"ops {OPS}\nleaked {NEW}\n"
     flags = write(tmp_path, secret_file=SECRETS, access_file=RULES, admin_secret_file=admins)
-    with ServerThread(**flags) as server:
+    with Server(**flags, **CONSOLE) as server:
         write(tmp_path, access_file=RULES.replace("ops *", "ops o/"), admin_secret_file=OPS)
         server.reload()
         assert [is_let_in(server, "admin", secret) for secret in (NEW, OPS)] == [False, True]
@@ -233,15 +234,3 @@ def test_ports_that_bypass_the_access_file_get_a_warning(
     words = {name: [text] for name, text in given.items() if flags.get(name) != ""}
     warnings = [text for text in load(gather(words, {})).warnings if "all teams" in text]
     assert [text.partition(";")[0].split()[-1] for text in warnings] == warned
-
-
-def test_a_team_added_to_a_file_that_serves_two_settings_is_no_administrator(
-    tmp_path: Path,
-) -> None:
-    flags = write(tmp_path, secret_file=f"ops {OPS}\n", access_file="ops *\n")
-    with ServerThread(admin_secret_file=flags["secret_file"], **flags) as server:
-        write(tmp_path, secret_file=f"ops {OPS}\nnew {NEW}\n")
-        # The files are polled independently, so either setting may see the change first.
-        server.call(lambda service: service._watched.reverse())
-        server.reload()
-        assert not is_let_in(server, "admin_secret_file", NEW)

@@ -1,39 +1,33 @@
-"""Tests how teams share a server: revocation, and who uses which limit, key or client id.
-
-The tests of ticketingd inherit `TestEveryServer`.
-"""
+"""Tests how teams share a server: revocation, and who uses which limit, key or client id."""
 
 from __future__ import annotations
 
-import asyncio
 import re
 import signal
 import struct
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from ticketing_server.dispatcher.interface import Usage
-from ticketing_server.driver.event_log import USAGE_FRESH_S, TopSecrets
-from ticketing_server.driver.log import EventLog
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerProcess, ServerThread, running_cluster
 
 from tests.patience import eventually
 from tests.plain_client import PlainClient
+from tests.programs.servers import PYTHON, Server, running_cluster
 
 A, B, OPS = "the-secret-of-team-a", "the-secret-of-team-b", "the-secret-of-operators"
 NEW = "the-secret-of-a-new-team"
 SECRETS = f"a {A}\nb {B}\nops {OPS}\n"
 RULES = "a a/\nb b/\nops *\n"
 WAIT_MS = 600_000
+KINDS = ("compiled table", "durable", "cluster")
 
 
 class Teams:
     """A running server with an access file."""
 
-    def __init__(self, server: ServerProcess, folder: Path, stack: ExitStack) -> None:
+    def __init__(self, server: Server, folder: Path, stack: ExitStack) -> None:
         self.server = server
         self._folder = folder
         self._stack = stack
@@ -67,29 +61,18 @@ class Teams:
         self.server.send_signal(signal.SIGHUP)
         eventually(lambda: until in self.server.log[before:], until)
 
-    def logged(self, pattern: str) -> None:
-        eventually(lambda: re.search(pattern, self.server.log), pattern)
-
     def gauge(self, name: str) -> dict[str, float]:
         found = re.findall(rf'\nticketing_{name}{{\w+="(.*)"}} (\S+)', self.server.get("/metrics"))
         return {label: float(value) for label, value in found}
 
 
 Start = Callable[..., Teams]
-Launch = Callable[[ExitStack, dict[str, str]], ServerProcess]
 
 
 def files(folder: Path) -> dict[str, str]:
     (folder / "secrets").write_text(SECRETS)
     (folder / "rules").write_text(RULES)
     return {"secret_file": str(folder / "secrets"), "access_file": str(folder / "rules")}
-
-
-def started(stack: ExitStack, settings: dict[str, str], *program: str) -> ServerProcess:
-    server = stack.enter_context(closing(ServerProcess(**settings)))
-    server.program = list(program) or server.program
-    server.start()
-    return server
 
 
 def wait_for(client: PlainClient, key: bytes, count: int) -> None:
@@ -105,163 +88,131 @@ def overload(client: PlainClient, key: bytes) -> None:
     assert client.read_frame()[0] == c.REPLY_OVERLOADED
 
 
-class TestEveryServer:
-    @pytest.fixture(
-        params=[
-            "python",
-            *(pytest.param(k, marks=pytest.mark.slow) for k in ("native", "durable", "cluster")),
-        ]
-    )
-    def launch(self, request: pytest.FixtureRequest, tmp_path: Path) -> Launch:
-        def launch(stack: ExitStack, settings: dict[str, str]) -> ServerProcess:
-            if request.param == "cluster":
-                cluster = stack.enter_context(running_cluster(**settings))
-                return cluster.nodes[cluster.leader(unanimous=True)]
-            if request.param == "durable":
-                return started(stack, settings | {"data_dir": str(tmp_path / "data")})
-            return started(stack, settings | {"engine": request.param})
-
-        if request.param == "native":
+@pytest.fixture(params=["memory", *(pytest.param(k, marks=pytest.mark.slow) for k in KINDS)])
+def start(
+    request: pytest.FixtureRequest, program: list[str], stack: ExitStack, tmp_path: Path
+) -> Start:
+    def launch(**settings: str) -> Server:
+        if request.param == "cluster":
+            cluster = stack.enter_context(running_cluster(**settings))
+            return cluster.nodes[cluster.leader(unanimous=True)]
+        if request.param == "durable":
+            settings["data_dir"] = str(tmp_path / "data")
+        elif request.param == "compiled table":
             pytest.importorskip("ticketing_engine")
-        return launch
+            if program != PYTHON:
+                pytest.skip("ticketingd has only this table")
+            settings["engine"] = "native"
+        elif program == PYTHON:
+            settings["engine"] = "python"
+        return stack.enter_context(Server(**settings))
 
-    @pytest.fixture
-    def start(self, launch: Launch, tmp_path: Path) -> Iterator[Start]:
-        with ExitStack() as stack:
-            yield lambda **more: Teams(launch(stack, files(tmp_path) | more), tmp_path, stack)
-
-    def test_a_broken_access_file_does_not_keep_a_removed_secret(self, start: Start) -> None:
-        teams = start()
-        leaked, renamed = teams.connect(A), teams.connect(B)
-        teams.reload("reload_failed", rules="a a/\nb *\nrenamed *\nnew *\nops * \n")
-        teams.reload("reloaded_in_part what=secrets names=b", secrets=f"renamed {B}\nnew {NEW}\n")
-        assert leaked.read_frame() == (0, b"")
-        renamed.ping()
-        assert teams.refusal(A) == teams.refusal(NEW) == c.ERROR_AUTH_FAILED
-        assert teams.prefix(B) == "b/"
-        assert teams.gauge("reload_failing") == {"secret-file": 0, "access-file": 1}
-
-        teams.reload("reloaded_in_part", secrets=f"a {A}\n")
-        for secret in (A, B, ""):
-            assert teams.refusal(secret) == c.ERROR_AUTH_FAILED
-        assert teams.gauge("secret_connections") == {}
-
-        teams.reload("info reloaded", rules=RULES)
-        assert teams.prefix(A) == "a/"
-        assert teams.gauge("reload_failing") == {"secret-file": 0, "access-file": 0}
-
-    def test_a_broken_secret_file_does_not_keep_a_removed_rule(self, start: Start) -> None:
-        teams = start()
-        teams.reload("reload_failed", secrets=f"b {B} \n")
-        teams.reload("reloaded_in_part", rules="a *\nops ops/\n")
-        assert (teams.prefix(A), teams.prefix(OPS)) == ("a/", "ops/")
-        assert teams.refusal(B) == c.ERROR_FORBIDDEN
-        assert teams.gauge("reload_failing") == {"secret-file": 1, "access-file": 0}
-
-        teams.reload("reloaded_in_part", rules="a other/\nops ops/\n")
-        assert teams.refusal(A) == c.ERROR_FORBIDDEN
-        teams.reload("it contains no rule", rules="")
-        assert teams.prefix(OPS) == "ops/"
-        assert teams.gauge("reload_failing") == {"secret-file": 1, "access-file": 1}
-
-    def test_connections_are_counted_by_secret(self, start: Start) -> None:
-        def shows(**counts: int) -> None:
-            eventually(lambda: teams.gauge("secret_connections") == counts, str(counts))
-
-        teams = start(max_connections="3")
-        first, *_ = map(teams.connect, (B, B, A))
-        shows(a=1, b=2, ops=0)
-        assert teams.refusal(OPS) == c.ERROR_TOO_MANY_CONNECTIONS
-        teams.logged("limit_reached resource=connections limit=3 top_secret=b top_count=2")
-        teams.reload("names=renamed", secrets=f"renamed {B}\n", rules="b b/\nrenamed b/\n")
-        shows(renamed=2)
-        first.close()
-        shows(renamed=1)
-
-    def test_a_limit_names_the_secret_that_uses_the_most(self, start: Start) -> None:
-        teams = start(max_held_keys="5", max_waiters="7", max_waiters_per_key="3")
-        victim, ops = teams.connect(A), teams.connect(OPS)
-        with teams.connect(B) as gone:
-            for key in (b"b/1", b"b/2", b"b/3"):
-                gone.hold(key)
-        eventually(lambda: teams.gauge("secret_connections")["b"] == 0, "the client has left")
-        victim.hold(b"a/1")
-        ops.hold(b"b/4")
-        overload(victim, b"a/2")
-        teams.logged("limit_reached resource=held_keys limit=5 top_secret=b top_count=3")
-
-        wait_for(victim, b"a/1", 3)
-        wait_for(ops, b"b/1", 2)
-        wait_for(ops, b"b/2", 1)
-        overload(victim, b"a/1")
-        teams.logged("limit_reached resource=waiters_per_key limit=3 top_secret=a top_count=3")
-        wait_for(ops, b"b/2", 1)
-        overload(victim, b"a/1")
-        teams.logged("limit_reached resource=waiters limit=7 top_secret=ops top_count=4")
-        assert "the-secret" not in teams.server.log
-
-    def test_a_large_table_is_counted_too(self, start: Start) -> None:
-        teams = start(max_held_keys="3000")
-        early, late = teams.connect(A), teams.connect(B)
-        for client, prefix, count in ((early, b"a/", 1_200), (late, b"b/", 1_800)):
-            for number in range(count):
-                client.acquire(b"%s%d" % (prefix, number), lease_ms=WAIT_MS)
-            assert {client.read_frame()[0] for _ in range(count)} == {c.REPLY_GRANTED}
-        overload(early, b"a/more")
-        teams.logged(r"limit_reached resource=held_keys .*top_secret=b top_count=1[6-9]\d\d\b")
-
-    def test_forbidden_requests_are_logged_within_the_rate_limit(self, start: Start) -> None:
-        teams, count = start(), 500
-        client = teams.connect(A, client_id=7)
-        client.send(c.OP_RELEASE, struct.pack("!QQ", 9_999, 1) + b"b/released")
-        for _ in range(count - 1):
-            client.acquire(b"b/1")
-        assert {client.read_frame()[1][8] for _ in range(count)} == {c.ERROR_FORBIDDEN}
-        teams.logged(r"warning request_forbidden keys=b/released client_id=7 .*peer=.* secret=a\n")
-        teams.reload("info reloaded")
-        assert 1 < teams.server.log.count("request_forbidden") < count
-
-    def test_the_log_names_the_secret_that_has_taken_a_client_id(self, start: Start) -> None:
-        teams = start()
-        teams.connect(B, client_id=7)
-        assert teams.refusal(A, client_id=7) == c.ERROR_FORBIDDEN
-        teams.logged(r"warning forbidden .* secret=a .*other_secret=b\b")
-        assert teams.refusal(OPS, client_id=7) == c.ERROR_TAKEN_OVER
-        teams.logged(r"taken_over .* secret=ops .*other_secret=b\b")
-        teams.reload("info reloaded", secrets=f"a {A}\n")
-        teams.connect(A, client_id=7).hold(b"a/1")
+    return lambda **more: Teams(launch(**files(tmp_path) | more), tmp_path, stack)
 
 
-@pytest.mark.parametrize("resource", ["held_keys", "waiters", "waiters_per_key"])
-def test_a_count_is_made_in_steps(resource: str, tmp_path: Path) -> None:
-    count = 3_000
-    with ServerThread(**files(tmp_path)) as server, PlainClient(server.address, B) as client:
+def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> None:
+    teams = start()
+    leaked, renamed = teams.connect(A), teams.connect(B)
+    teams.reload("reload_failed", rules="a a/\nb *\nrenamed *\nnew *\nops * \n")
+    teams.reload("reloaded_in_part what=secrets names=b", secrets=f"renamed {B}\nnew {NEW}\n")
+    assert leaked.read_frame() == (0, b"")
+    renamed.ping()
+    assert teams.refusal(A) == teams.refusal(NEW) == c.ERROR_AUTH_FAILED
+    assert teams.prefix(B) == "b/"
+    assert teams.gauge("reload_failing") == {"secret-file": 0, "access-file": 1}
+
+    teams.reload("reloaded_in_part", secrets=f"a {A}\n")
+    for secret in (A, B, ""):
+        assert teams.refusal(secret) == c.ERROR_AUTH_FAILED
+    assert teams.gauge("secret_connections") == {}
+
+    teams.reload("info reloaded", rules=RULES)
+    assert teams.prefix(A) == "a/"
+    assert teams.gauge("reload_failing") == {"secret-file": 0, "access-file": 0}
+
+
+def test_a_broken_secret_file_does_not_keep_a_removed_rule(start: Start) -> None:
+    teams = start()
+    teams.reload("reload_failed", secrets=f"b {B} \n")
+    teams.reload("reloaded_in_part", rules="a *\nops ops/\n")
+    assert (teams.prefix(A), teams.prefix(OPS)) == ("a/", "ops/")
+    assert teams.refusal(B) == c.ERROR_FORBIDDEN
+    assert teams.gauge("reload_failing") == {"secret-file": 1, "access-file": 0}
+
+    teams.reload("reloaded_in_part", rules="a other/\nops ops/\n")
+    assert teams.refusal(A) == c.ERROR_FORBIDDEN
+    teams.reload("it contains no rule", rules="")
+    assert teams.prefix(OPS) == "ops/"
+    assert teams.gauge("reload_failing") == {"secret-file": 1, "access-file": 1}
+
+
+def test_connections_are_counted_by_secret(start: Start) -> None:
+    def shows(**counts: int) -> None:
+        eventually(lambda: teams.gauge("secret_connections") == counts, str(counts))
+
+    teams = start(max_connections="3")
+    first, *_ = map(teams.connect, (B, B, A))
+    shows(a=1, b=2, ops=0)
+    assert teams.refusal(OPS) == c.ERROR_TOO_MANY_CONNECTIONS
+    teams.server.logs("limit_reached resource=connections limit=3 top_secret=b top_count=2")
+    teams.reload("names=renamed", secrets=f"renamed {B}\n", rules="b b/\nrenamed b/\n")
+    shows(renamed=2)
+    first.close()
+    shows(renamed=1)
+
+
+def test_a_limit_names_the_secret_that_uses_the_most(start: Start) -> None:
+    teams = start(max_held_keys="5", max_waiters="7", max_waiters_per_key="3")
+    victim, ops = teams.connect(A), teams.connect(OPS)
+    with teams.connect(B) as gone:
+        for key in (b"b/1", b"b/2", b"b/3"):
+            gone.hold(key)
+    eventually(lambda: teams.gauge("secret_connections")["b"] == 0, "the client has left")
+    victim.hold(b"a/1")
+    ops.hold(b"b/4")
+    overload(victim, b"a/2")
+    teams.server.logs("limit_reached resource=held_keys limit=5 top_secret=b top_count=3")
+
+    wait_for(victim, b"a/1", 3)
+    wait_for(ops, b"b/1", 2)
+    wait_for(ops, b"b/2", 1)
+    overload(victim, b"a/1")
+    teams.server.logs("limit_reached resource=waiters_per_key limit=3 top_secret=a top_count=3")
+    wait_for(ops, b"b/2", 1)
+    overload(victim, b"a/1")
+    teams.server.logs("limit_reached resource=waiters limit=7 top_secret=ops top_count=4")
+    assert "the-secret" not in teams.server.log
+
+
+def test_a_large_table_is_counted_too(start: Start) -> None:
+    teams = start(max_held_keys="3000")
+    early, late = teams.connect(A), teams.connect(B)
+    for client, prefix, count in ((early, b"a/", 1_200), (late, b"b/", 1_800)):
         for number in range(count):
-            client.hold(b"b/%d" % number, WAIT_MS)
-        wait_for(client, b"b/0", count)
-        *steps, usage = server.call(lambda service: list(service.server.dispatcher.usage(resource)))
-    assert usage == ("b", count)
-    assert len(steps) >= 2
+            client.acquire(b"%s%d" % (prefix, number), lease_ms=WAIT_MS)
+        assert {client.read_frame()[0] for _ in range(count)} == {c.REPLY_GRANTED}
+    overload(early, b"a/more")
+    teams.server.logs(r"limit_reached resource=held_keys .*top_secret=b top_count=1[6-9]\d\d\b")
 
 
-def test_a_count_is_reused_and_only_one_runs_at_a_time() -> None:
-    counted: list[str] = []
-    lines: list[str] = []
+def test_forbidden_requests_are_logged_within_the_rate_limit(start: Start) -> None:
+    teams, count = start(), 500
+    client = teams.connect(A, client_id=7)
+    client.send(c.OP_RELEASE, struct.pack("!QQ", 9_999, 1) + b"b/released")
+    for _ in range(count - 1):
+        client.acquire(b"b/1")
+    assert {client.read_frame()[1][8] for _ in range(count)} == {c.ERROR_FORBIDDEN}
+    teams.server.logs(r"warning request_forbidden keys=b/released client_id=7 .*peer=.* secret=a\n")
+    teams.reload("info reloaded")
+    assert 1 < teams.server.log.count("request_forbidden") < count
 
-    def usage(resource: str) -> Iterator[Usage | None]:
-        counted.append(resource)
-        if resource == "waiters":
-            yield None
-        yield Usage("b", len(counted))
 
-    async def main() -> None:
-        async with asyncio.TaskGroup() as tasks:
-            top = TopSecrets(EventLog(lines.append), usage, tasks.create_task)
-            for now_s, count in ((0, 1), (USAGE_FRESH_S - 1, 1), (USAGE_FRESH_S, 2)):
-                assert top.fields({"resource": "held_keys"}, now_s)["top_count"] == count
-            for now_s in (0, 2 * USAGE_FRESH_S):
-                assert top.fields({"resource": "waiters"}, now_s) == {}
-
-    asyncio.run(main())
-    (line,) = lines
-    assert line.endswith("limit_reached resource=waiters top_secret=b top_count=3\n")
+def test_the_log_names_the_secret_that_has_taken_a_client_id(start: Start) -> None:
+    teams = start()
+    teams.connect(B, client_id=7)
+    assert teams.refusal(A, client_id=7) == c.ERROR_FORBIDDEN
+    teams.server.logs(r"warning forbidden .* secret=a .*other_secret=b\b")
+    assert teams.refusal(OPS, client_id=7) == c.ERROR_TAKEN_OVER
+    teams.server.logs(r"taken_over .* secret=ops .*other_secret=b\b")
+    teams.reload("info reloaded", secrets=f"a {A}\n")
+    teams.connect(A, client_id=7).hold(b"a/1")

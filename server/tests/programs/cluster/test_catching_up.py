@@ -2,32 +2,25 @@
 
 from __future__ import annotations
 
-import json
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses, ServerProcess
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
-from tests.programs.cluster.test_recovery import back_up
+from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import (
     FILLER,
     LARGE_TABLE_SETS,
     answer,
-    gauge,
     make_table_large,
     outrun_the_trailing_log,
 )
-from tests.programs.flood import Flooder
+from tests.programs.flood import flooder
+from tests.programs.marks import starts_both
+from tests.programs.servers import PYTHON, Cluster, gauge, state
 
-pytestmark = pytest.mark.slow
-
-
-def state(node: ServerProcess) -> tuple[int, str]:
-    page = json.loads(node.get("/status", WAIT_S))["node"]
-    return page["applied"], page["checksum"]
+pytestmark = [pytest.mark.slow, starts_both]
 
 
 @pytest.mark.parametrize("source", ["log", "log while frozen", "snapshot"])
@@ -35,10 +28,10 @@ def state(node: ServerProcess) -> tuple[int, str]:
     ("leads", "follows"), [("native", "python"), ("python", "native"), ("native", "native")]
 )
 def test_a_follower_that_is_far_behind_catches_up(
-    leads: str, follows: str, source: str, program: str, tmp_path: Path
+    leads: str, follows: str, source: str, program: list[str], tmp_path: Path
 ) -> None:
-    programs = {"native": [program], "python": ServerProcess.command()}
-    with closing(ClusterProcesses(tmp_path, admin_listen="127.0.0.1:0")) as cluster:
+    programs = {"native": program, "python": PYTHON}
+    with Cluster(tmp_path, admin_listen="127.0.0.1:0") as cluster:
         *others, follower = cluster.nodes
         for node in cluster.nodes:
             node.program = programs[follows if node is follower else leads]
@@ -56,8 +49,8 @@ def test_a_follower_that_is_far_behind_catches_up(
                 eventually(lambda node=node: state(node) == state(leader), "it has applied all")
                 back_up(node, tmp_path / f"backup{number}")
         else:
-            with closing(Flooder(leader)) as client:
-                client.send(FILLER * 40)
+            with flooder(leader) as client:
+                client.execute(FILLER * 40)
         assert answer(leader, b"last") == c.REPLY_GRANTED
 
         cluster.resume(2) if source == "log while frozen" else cluster.restart(2)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import resource
 import shutil
 import socket
-import sys
 import time
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -14,15 +12,12 @@ from pathlib import Path
 import pytest
 import ticketing.sync
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import (
-    ClusterProcesses,
-    ServerBroken,
-    ServerProcess,
-    start_together,
-)
+from ticketing_server.testing import ServerBroken, start_together
 
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
 from tests.plain_client import PlainClient
+from tests.programs.durable_servers import durable
+from tests.programs.servers import Cluster, Server, state
 from tests.programs.system_faults import SystemFaults
 
 pytestmark = pytest.mark.slow
@@ -31,15 +26,6 @@ SECRET = "0123456789abcdef0123456789abcdef"
 HOLD_S = 60
 FILES = 128
 LEADS = "\nticketing_raft_is_leader 1"
-FEW_FILES = f"import resource; resource.setrlimit(resource.RLIMIT_NOFILE, ({FILES}, {FILES}))"
-# Root may raise its hard limit.
-FEW_FILES += "; resource.setrlimit = lambda *limits: (_ for _ in ()).throw(ValueError())"
-
-
-def with_few_files() -> list[str]:
-    """Return the command of a server that may open only `FILES` files."""
-    serve = "from ticketing_server.cli import main; raise SystemExit(main())"
-    return [sys.executable, "-c", f"{FEW_FILES}\n{serve}"]
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -48,10 +34,10 @@ def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticke
 ) -> None:
     with ExitStack() as stack:
         if size == 1:
-            alone = ServerProcess(SECRET, data_dir=str(tmp_path / "data"))
+            alone = Server(SECRET, data_dir=str(tmp_path / "data"))
             nodes = [stack.enter_context(closing(alone))]
         else:
-            cluster = stack.enter_context(closing(ClusterProcesses(tmp_path, size, SECRET)))
+            cluster = stack.enter_context(Cluster(tmp_path, size, SECRET))
             nodes = cluster.nodes
         SystemFaults(tmp_path / "faults", *nodes).delay_syncs(2)
         start_together(nodes)
@@ -72,12 +58,12 @@ def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticke
 
 def test_a_leader_whose_disk_hangs_gives_up_the_lead(tmp_path: Path) -> None:
     def applied(slot: int) -> int:
-        return json.loads(cluster.nodes[slot].get("/status", WAIT_S))["node"]["applied"]
+        return state(cluster.nodes[slot])[0]
 
     def others_lead() -> bool:
         return any(LEADS in node.get("/metrics", WAIT_S) for node in others)
 
-    with closing(ClusterProcesses(tmp_path)) as cluster:
+    with Cluster(tmp_path) as cluster:
         disks = [SystemFaults(tmp_path / f"faults{n}", cluster.nodes[n]) for n in range(3)]
         cluster.start()
         wait_until_ready(*cluster.nodes)
@@ -102,8 +88,9 @@ def idle_connections(stack: ExitStack, address: tuple[str, int], count: int) -> 
 
 
 def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(tmp_path: Path) -> None:
-    server = ServerProcess(data_dir=str(tmp_path))
-    server.program = with_few_files()
+    server = durable(
+        tmp_path, ["sh", "-c", f'ulimit -n {FILES} && exec "$@"', "sh", *Server.command()]
+    )
     with server, ExitStack() as stack:
         client = stack.enter_context(ticketing.sync.connect(server.url))
         admitted = 0
@@ -113,8 +100,7 @@ def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(tmp_path: P
                 assert idle.say_hello("", "idle;python/0", number)[0] == c.REPLY_WELCOME
                 admitted += 1
         assert FILES // 4 < admitted < FILES
-        host, _, port = server.values("http-listen")[0].rpartition(":")
-        idle_connections(stack, (host, int(port)), 70)
+        idle_connections(stack, server.address_of("http-listen"), 70)
         keys = [f"{'k' * 100}{number}" for number in range(16)]
         while not (tmp_path / "wal-000000000002").exists():
             client.acquire_set(keys, wait_timeout=WAIT_S).release()
@@ -127,7 +113,7 @@ def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(tmp_path: P
 
 def test_a_log_that_can_not_grow_names_the_cause(tmp_path: Path) -> None:
     with (
-        ServerProcess(data_dir=str(tmp_path)) as server,
+        Server(data_dir=str(tmp_path)) as server,
         PlainClient(server.address) as client,
     ):
         wait_until_ready(server)
@@ -149,7 +135,7 @@ def test_a_log_that_can_not_grow_names_the_cause(tmp_path: Path) -> None:
 def test_a_reverted_follower_exits_for_good_and_its_replacement_is_ready_once_it_votes(
     tmp_path: Path,
 ) -> None:
-    with closing(ClusterProcesses(tmp_path, 3, SECRET)) as cluster:
+    with Cluster(tmp_path, 3, SECRET) as cluster:
         cluster.start()
         wait_until_ready(*cluster.nodes)
         with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
@@ -167,15 +153,13 @@ def test_a_reverted_follower_exits_for_good_and_its_replacement_is_ready_once_it
             client.acquire("key", wait_timeout=WAIT_S).release()
 
 
-def revert_a_follower(
-    cluster: ClusterProcesses, client: ticketing.sync.Client, folder: Path
-) -> int:
+def revert_a_follower(cluster: Cluster, client: ticketing.sync.Client, folder: Path) -> int:
     """Start a follower on an older copy of its directory, and return its slot.
 
     Only a leader that stays in office recognises the copy, so this starts over after an election.
     """
 
-    def state(slot: int) -> dict[str, int]:
+    def seen(slot: int) -> dict[str, int]:
         return (cluster.status(slot) or {}).get("node", {})
 
     for attempt in range(5):
@@ -185,7 +169,7 @@ def revert_a_follower(
         shutil.copytree(folder / str(slot), copy)
         cluster.restart(slot)
         wait_until_ready(*cluster.nodes)
-        term = state(leader).get("term")
+        term = seen(leader).get("term")
         # While the third node is stopped, a grant proves that this follower has acknowledged it.
         cluster.kill((leader + 2) % 3)
         client.acquire("key", wait_timeout=WAIT_S).release()
@@ -198,7 +182,7 @@ def revert_a_follower(
         node.begin()
         eventually(
             lambda node=node, leader=leader, term=term: (
-                not node.alive or state(leader).get("term", term) != term
+                not node.alive or seen(leader).get("term", term) != term
             ),
             "the follower exits",
         )

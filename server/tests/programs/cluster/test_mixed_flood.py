@@ -16,12 +16,14 @@ from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.timing import Windows
 
-from tests.patience import eventually
-from tests.programs.flood import WAIT_S, Flooder, acquire, cancel, long_keys, memory_bytes
+from tests.patience import WAIT_S, eventually
+from tests.programs.flood import acquire, cancel, flooder, long_keys, memory_bytes
+from tests.programs.marks import starts_both
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="it reads memory use from /proc"),
+    starts_both,
 ]
 
 MIB = 1 << 20
@@ -46,13 +48,13 @@ def flood(cluster: Cluster, number: int) -> None:
             cluster.wait_whole(WAIT_S)
         leader = cluster.server(cluster.leader(WAIT_S))
         # On a busy machine, the leader may lose its majority for a moment.
-        with suppress(ConnectionError), closing(Flooder(leader)) as flooder:
+        with suppress(ConnectionError), flooder(leader) as client:
             while left > 0:
                 batch = [
                     acquire(n, *keys, wait_ms=0) + cancel(n, keys[0])
                     for n in itertools.islice(ids, SETS_PER_BATCH)
                 ]
-                assert flooder.send(batch).count(c.REPLY_GRANTED) == SETS_PER_BATCH
+                assert client.execute(batch).count(c.REPLY_GRANTED) == SETS_PER_BATCH
                 left -= sum(map(len, batch))
             return
         # The old connection may have left a ticket behind.
@@ -75,10 +77,10 @@ def watch(cluster: Cluster, floods: list[Future[None]]) -> int:
         time.sleep(0.1)
 
 
-def test_python_followers_stay_small_and_end_with_the_leaders_checksum(program: str) -> None:
+def test_python_followers_stay_small_and_end_with_the_leaders_checksum(program: list[str]) -> None:
     plan = Plan(
         slots=5,
-        program=(program,),
+        program=tuple(program),
         program_of=dict.fromkeys(FOLLOWERS, ()),
         flags_of=dict.fromkeys(FOLLOWERS, ("--engine=python",)),
         leader=NATIVE,

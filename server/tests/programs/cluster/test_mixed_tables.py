@@ -9,12 +9,15 @@ from threading import Event
 
 import pytest
 import ticketing.sync
-from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.testing import ServerProcess, running_cluster
 
-from tests.programs.cluster.test_failover import WAIT_S, eventually
+from tests.patience import WAIT_S, eventually
+from tests.programs.admin_tool import admin
 from tests.programs.locks_in_use import locks_in_use
+from tests.programs.marks import only_python
+from tests.programs.servers import Server, running_cluster
+
+pytestmark = only_python("It compares the Python server's two lock tables.")
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 
@@ -29,7 +32,7 @@ def contend(url: str, tokens: list[int], stop: Event) -> None:
                 tokens.append(ticket.token)
 
 
-def image_of(node: ServerProcess) -> tuple[bytes, int]:
+def image_of(node: Server) -> tuple[bytes, int]:
     """Return a node's serialised state, and the index of the last log entry it covers."""
     with TemporaryDirectory() as folder:
         file = Path(folder, "snapshot")

@@ -4,27 +4,23 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from ticketing_server.cluster import snapshot_file
-from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.peers import frames
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.raft.timing import MS, Timing
-from ticketing_server.testing import ServerThread
 
-from tests.patience import eventually, wait_until_ready
+from tests.patience import eventually
 from tests.plain_client import PlainClient
-from tests.programs.cluster.test_recovery import back_up
-from tests.programs.durable.test_lost_data import answer
+from tests.programs.admin_tool import back_up
+from tests.programs.durable_servers import answer, outrun_the_trailing_log
 from tests.programs.linked_cluster import LinkedCluster
-from tests.programs.servers import ThreadCluster, logged, status
+from tests.programs.servers import ADMIN, Cluster, Server, status
 
-ADMIN = {"admin_listen": "127.0.0.1:0"}
-TRICKLE_S = 6.0
-"""How long a slow snapshot takes, which is four times the patience that `behind` gives a leader."""
+pytestmark = pytest.mark.slow
+
+TRICKLE_S = 20.0
+"""How long a slow snapshot takes, which is longer than a leader waits for one that is silent."""
 
 
 def flip(file: Path) -> None:
@@ -40,7 +36,7 @@ def cut_short(file: Path) -> None:
 SPOILS = pytest.mark.parametrize("spoil", [flip, cut_short, Path.unlink])
 
 
-def stored_snapshot(server: ServerThread, folder: Path) -> Path:
+def stored_snapshot(server: Server, folder: Path) -> Path:
     """Take a snapshot, and return its file once the server no longer has it in memory."""
     back_up(server, folder.with_name("first backup"))
     counted = re.compile(r"\nticketing_snapshot_duration_seconds_count [1-9]")
@@ -50,25 +46,24 @@ def stored_snapshot(server: ServerThread, folder: Path) -> Path:
 
 
 @pytest.fixture
-def behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple]:
+def behind(tmp_path: Path) -> Iterator[tuple]:
     """A cluster, its leader, the leader's snapshot file, and a stopped follower that needs it."""
-    policy = SnapshotPolicy(trailing=0)
-    monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
-    timing = replace(Timing(), snapshot_delivery_ns=1_500 * MS, snapshot_again_ns=2_000 * MS)
-    monkeypatch.setattr("ticketing_server.raft.core.Timing", lambda: timing)
     with LinkedCluster(tmp_path) as cluster:
-        cluster.start(0, 1, 2, **ADMIN)
-        slot = (status(cluster.leader())["node"]["slot"] + 1) % 3
+        cluster.launch(0, 1, 2, **ADMIN)
+        slot = (status(cluster.leading())["node"]["slot"] + 1) % 3
         cluster.stop(slot)
-        leader = cluster.leader()
+        leader = cluster.leading()
         with PlainClient(leader.address) as client:
             client.hold(b"key", lease_ms=3_600_000)
+        outrun_the_trailing_log(leader)
         folder = Path(cluster.path(status(leader)["node"]["slot"]))
         yield cluster, leader, stored_snapshot(leader, folder), slot
 
 
-def leave_only(cluster: ThreadCluster, leader: ServerThread) -> None:
-    cluster.stop(*[slot for slot, node in cluster.nodes.items() if node is not leader])
+def leave_only(cluster: Cluster, leader: Server) -> None:
+    cluster.stop(
+        *[slot for slot, n in enumerate(cluster.nodes) if n.is_running and n is not leader]
+    )
 
 
 @SPOILS
@@ -78,37 +73,16 @@ def test_a_leader_replaces_a_bad_file_from_memory(
     cluster, leader, file, slot = behind
     spoil(file)
     leave_only(cluster, leader)
-    cluster.start(slot)
-    assert answer(cluster.leader(), b"key") == c.REPLY_TIMED_OUT
-    assert logged(leader, "snapshot_damaged")
-    assert not logged(cluster.nodes[slot], "snapshot_refused")
-    slots = tuple(cluster.nodes)
+    cluster.launch(slot)
+    assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
+    leader.logs("snapshot_damaged")
+    assert not cluster.nodes[slot].logged("snapshot_refused")
+    slots = [cluster.nodes.index(node) for node in cluster.running]
     cluster.stop()
-    cluster.start(*slots)
-    assert answer(cluster.leader(), b"key") == c.REPLY_TIMED_OUT
+    cluster.launch(*slots)
+    assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
 
 
-@SPOILS
-@pytest.mark.parametrize("needs_a_process", [False, True])
-def test_a_backup_is_whole_although_the_stored_file_is_bad(
-    spoil: Callable[[Path], None], needs_a_process: bool, tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:  # fmt: skip
-    policy = SnapshotPolicy(copy_cost=-1)
-    monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
-    folder = tmp_path / "data"
-    with ServerThread(data_dir=str(folder), **ADMIN) as server:
-        wait_until_ready(server)
-        spoil(stored_snapshot(server, folder))
-        if needs_a_process:
-            assert answer(server, b"key") == c.REPLY_GRANTED
-        _, replica = snapshot_file.read(Path(back_up(server, tmp_path / "backup")).read_bytes())
-        assert replica.table.counts().tickets == needs_a_process
-    with ServerThread(data_dir=str(folder)) as server:
-        assert (answer(server, b"key") == c.REPLY_TIMED_OUT) == needs_a_process
-
-
-@pytest.mark.slow
 def test_a_snapshot_that_keeps_arriving_is_not_sent_again(behind: tuple) -> None:
     cluster, leader, _, slot = behind
     terms = []
@@ -125,7 +99,7 @@ def test_a_snapshot_that_keeps_arriving_is_not_sent_again(behind: tuple) -> None
 
     cluster.carry = trickle
     leave_only(cluster, leader)
-    cluster.start(slot)
-    assert answer(cluster.leader(), b"free") == c.REPLY_GRANTED
-    assert not logged(leader, "entries_not_received")
+    cluster.launch(slot)
+    assert answer(cluster.leading(), b"free") == c.REPLY_GRANTED
+    assert not leader.logged("entries_not_received")
     assert len(terms) == len(set(terms)) > 0

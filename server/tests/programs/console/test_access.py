@@ -1,4 +1,4 @@
-"""Runs the reference's tests of who may see /status and the console against ticketingd."""
+"""Tests who may see /status and the console."""
 
 from __future__ import annotations
 
@@ -6,23 +6,20 @@ import ctypes
 import os
 import re
 import socket
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import HTTPResponse
 from pathlib import Path
+from typing import Any
 
 import pytest
-from ticketing_server.testing import ServerProcess
 from ticketing_server.web.assets import load_assets
 from ticketing_server.web.site import Response
 
 from tests.patience import WAIT_S, eventually
-from tests.web import test_http
-from tests.web.test_http import TOKEN
+from tests.programs.servers import Server
 
-pytestmark = pytest.mark.slow
-
+TOKEN = "0123456789abcdef"
 FAR = "192.0.2.1"
 IN_NAMESPACE = f'ip link set lo up && ip address add {FAR} dev lo && exec "$@"'
 
@@ -40,9 +37,8 @@ def socket_beside(pid: int) -> socket.socket:
 
 
 class Pages:
-    """Stands in for `http_pages.Pages`."""
+    """A server on loopback, and one beyond it, each started by its first request."""
 
-    program: str
     folder: Path
     stack: ExitStack
 
@@ -51,7 +47,7 @@ class Pages:
         if token:
             (self.folder / "token").write_text(token)
             self._settings = {"http_token_file": str(self.folder / "token")}
-        self._servers: dict[bool, ServerProcess] = {}
+        self._servers: dict[bool, Server] = {}
         self._denials = 0
 
     @property
@@ -68,15 +64,15 @@ class Pages:
             pytest.skip("a network namespace needs root")
         host = "127.0.0.1" if local else FAR
         if local not in self._servers:
-            server = ServerProcess(http_listen=f"{host}:0", **self._settings)
+            server = Server(http_listen=f"{host}:0", **self._settings)
             before = [] if local else ["unshare", "--net", "sh", "-c", IN_NAMESPACE, "sh"]
-            server.program = [*before, self.program]
+            server.program = [*before, *server.program]
             self._servers[local] = self.stack.enter_context(closing(server))
             server.start()
         server = self._servers[local]
         made = self.stack.enter_context(socket.socket() if local else socket_beside(server.pid))
         made.settimeout(WAIT_S)
-        made.connect((host, int(server.values("http-listen")[0].rpartition(":")[2])))
+        made.connect((host, server.address_of("http-listen")[1]))
         return made
 
     def get(
@@ -93,28 +89,105 @@ class Pages:
 
 
 @pytest.fixture(autouse=True)
-def _use_ticketingd(
-    program: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[None]:
-    monkeypatch.setattr(test_http, "Pages", Pages)
-    with ExitStack() as Pages.stack:
-        Pages.program, Pages.folder = program, tmp_path
-        yield
+def _give_pages_a_place(stack: ExitStack, tmp_path: Path) -> None:
+    Pages.stack, Pages.folder = stack, tmp_path
 
 
-TestHost = test_http.TestHost
+class TestHost:
+    @pytest.mark.parametrize(
+        "host",
+        ["localhost", "LOCALHOST:5228", "127.0.0.1", "127.0.0.1:1", "[::1]:5228", "10.0.0.9:1"],
+    )
+    def test_own_names_and_plain_addresses(self, host: str) -> None:
+        assert Pages().get("/healthz", host=host).status == 200
+
+    @pytest.mark.parametrize(
+        "host",
+        [
+            "evil.example",
+            "evil.example:5228",
+            "127.0.0.1.evil.example",
+            "[localhost].evil.example",
+            "[::1].evil.example",
+            "localhost:80.evil.example",
+            "",
+            "a:b:c",
+        ],
+    )
+    def test_foreign_ones_see_no_keys(self, host: str) -> None:
+        pages = Pages()
+        for path in ["/", "/status?x=1", "/console/keys", "/console/main.js"]:
+            assert pages.get(path, host=host).status == 421
+        assert pages.denied == ["foreign_host"] * 4
+
+    def test_scrapers_and_probes_may_use_any_name(self) -> None:
+        for path in ("/metrics", "/healthz", "/readyz"):
+            assert Pages().get(path, host="ticketing.prod.svc:5228").status == 200
+
+    def test_configured_names(self) -> None:
+        assert Pages(names=("locks.example.com",)).get("/", host="Locks.Example.com:80").status == (
+            200
+        )
+
+    def test_a_foreign_name_is_escaped_in_the_answer(self) -> None:
+        body = Pages().get("/", host="x<script>\x1b").body
+        assert b"\x1b" not in body
 
 
-class TestAccess:
-    _pages, _status = test_http.TestPages, test_http.TestStatus
-    test_what_is_not_there = _pages.test_what_is_not_there
-    test_nothing_can_be_changed = _pages.test_nothing_can_be_changed
-    test_a_query_is_ignored = _pages.test_a_query_is_ignored
-    test_other_pages = _status.test_other_pages_do_not_need_it
-    test_beyond_loopback = _status.test_beyond_loopback_without_a_token_it_is_refused
-    test_behind_a_proxy = _status.test_behind_a_proxy_without_a_token_it_is_refused
-    test_the_token_beyond_loopback = _status.test_beyond_loopback_it_needs_the_token
-    test_the_token_on_loopback = _status.test_a_token_is_asked_for_on_loopback_too
+def test_what_is_not_there() -> None:
+    assert Pages().get("/admin").status == 404
+    assert Pages().get("/../etc/passwd").status == 404
+
+
+@pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "OPTIONS", "TRACE"])
+def test_nothing_can_be_changed(method: str) -> None:
+    answer = Pages().get("/status", method=method)
+    assert answer.status == 405
+    assert ("Allow", "GET, HEAD") in answer.headers
+
+
+def test_a_query_is_ignored() -> None:
+    assert Pages().get("/status?x=1").status == 200
+
+
+@pytest.mark.parametrize("path", ["/status", "/console/keys"])
+def test_beyond_loopback_without_a_token_it_is_refused(path: str) -> None:
+    answer = Pages().get(path, local=False)
+    assert answer.status == 403
+    assert b"--http-token-file" in answer.body
+
+
+@pytest.mark.parametrize("header", ["forwarded", "x-forwarded-for", "x-real-ip"])
+def test_behind_a_proxy_without_a_token_it_is_refused(header: str) -> None:
+    added: dict[str, Any] = {header: "10.0.0.9"}
+    assert Pages().get("/status", **added).status == 403
+    assert Pages(token=TOKEN).get("/status", **added).status == 401
+
+
+def test_beyond_loopback_it_needs_the_token() -> None:
+    pages = Pages(token=TOKEN)
+    assert pages.get("/status", local=False, authorization=f"Bearer {TOKEN}").status == 200
+    assert pages.get("/status", local=False, authorization=f"bearer {TOKEN}").status == 200
+    for wrong in (f"Bearer {TOKEN}x", "Bearer", f"Basic {TOKEN}", TOKEN, "Bearer \xff", ""):
+        assert pages.get("/status", local=False, authorization=wrong).status == 401
+    assert pages.denied == ["unauthorized"] * 6
+
+
+def test_a_token_is_asked_for_on_loopback_too() -> None:
+    """The access token is required even for loopback connections.
+
+    Such a connection may come from a local proxy that is forwarding a remote request.
+    """
+    pages = Pages(token=TOKEN)
+    assert pages.get("/status").status == 401
+    assert pages.get("/console/keys").status == 401
+    assert pages.get("/status", authorization=f"Bearer {TOKEN}").status == 200
+
+
+def test_other_pages_do_not_need_it() -> None:
+    pages = Pages(token=TOKEN)
+    for path in ("/", "/metrics", "/healthz", "/readyz"):
+        assert pages.get(path, local=False).status == 200
 
 
 @pytest.mark.parametrize("host", ["LOCALHOST.:1", "10.0.0.9", "[::1]:1", socket.gethostname()])

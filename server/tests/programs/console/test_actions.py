@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -10,23 +9,16 @@ from urllib.parse import urlencode, urlsplit
 
 import pytest
 import ticketing.sync
-from ticketing_server.admin.service.console import ConsoleActions
-from ticketing_server.settings.secrets import Secret
-from ticketing_server.testing import ServerProcess, ServerThread, running_cluster
-from ticketing_server.web.site import Request
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
-from tests.web.test_console_data import get
+from tests.programs.console.test_data import get
+from tests.programs.servers import CONSOLE, Server, gauge, running_cluster
 
 SECRET = "secret-of-the-operators"
 
 
 def post(
-    server: ServerThread | ServerProcess,
-    name: str,
-    secret: str = SECRET,
-    origin: str | None = None,
-    **query: Any,
+    server: Server, name: str, secret: str = SECRET, origin: str | None = None, **query: Any
 ) -> tuple[int, str]:
     """Request an action as the console does, and return the response's status and body."""
     host = urlsplit(server.http_url).netloc
@@ -47,9 +39,11 @@ def secret_file(tmp_path: Path) -> str:
     return str(path)
 
 
-def test_a_ticket_is_ended_with_its_token_and_a_reason(secret_file: str) -> None:
+def test_a_ticket_is_ended_with_its_token_and_a_reason(
+    mode: dict[str, str], secret_file: str
+) -> None:
     with (
-        ServerThread(admin_secret_file=secret_file) as server,
+        Server(admin_secret_file=secret_file, **CONSOLE, **mode) as server,
         ticketing.sync.connect(server.url) as client,
     ):
         ticket = client.acquire("orders/42")  # Clients release unreferenced tickets.
@@ -58,39 +52,39 @@ def test_a_ticket_is_ended_with_its_token_and_a_reason(secret_file: str) -> None
         assert post(server, "release", **asked) == (400, "Give a reason of 1 to 200 characters.")
         assert post(server, "release", **asked | {"token": token + 1}, reason="r")[0] == 404
         assert post(server, "release", **asked | {"token": "x"}, reason="r")[0] == 400
-        assert server.counters().tickets == 1
+        assert gauge(server, "tickets") == 1
         answer = post(server, "release", **asked, reason="it hangs")
         assert answer == (200, "The ticket for orders/42 has ended.")
-        assert server.counters().tickets == 0
-        line = [line for line in server.log_lines if " admin_call " in line][-1]
+        assert gauge(server, "tickets") == 0
+        line = server.logs(" admin_call .*it hangs")
         assert f"call=force_release caller=ops key=orders/42 token={token}" in line
-        assert 'reason="it hangs"' in line
 
 
-def test_only_the_console_with_a_secret_may_act(secret_file: str) -> None:
-    with ServerThread(admin_secret_file=secret_file) as server:
+def test_only_the_console_with_a_secret_may_act(mode: dict[str, str], secret_file: str) -> None:
+    with Server(admin_secret_file=secret_file, **CONSOLE, **mode) as server:
+        wait_until_ready(server)
         for secret in ("", "wrong"):
             assert post(server, "drain", secret, reason="r")[0] == 401
         for origin in ("http://evil.example", "null", "http://127.0.0.1:1", "http://["):
             assert post(server, "drain", origin=origin, reason="r")[0] == 403
-        assert server.call(lambda service: service.stop_asked.is_set()) is False
-        assert any(" http_unauthorized path=/console/drain " in s for s in server.log_lines)
-        status, text = post(server, "transfer", reason="r")
-        assert (status, text) == (409, "this server doesn't belong to a cluster")
+        assert gauge(server, "draining") == 0
+        server.logs(" http_unauthorized path=/console/drain ")
+        code, text = post(server, "transfer", reason="r")
+        assert (code, text) == (409, "this server doesn't belong to a cluster")
 
 
-def test_without_a_secret_actions_are_off_even_on_loopback() -> None:
-    with ServerThread() as server:
-        status, text = post(server, "drain", "", reason="r")
-    assert status == 403
+def test_without_a_secret_actions_are_off_even_on_loopback(mode: dict[str, str]) -> None:
+    with Server(**CONSOLE, **mode) as server:
+        code, text = post(server, "drain", "", reason="r")
+    assert code == 403
     assert "--admin-secret-file" in text
 
 
-def test_the_server_shuts_down(secret_file: str) -> None:
-    with ServerProcess(admin_secret_file=secret_file) as server:
+def test_the_server_shuts_down(mode: dict[str, str], secret_file: str) -> None:
+    with Server(admin_secret_file=secret_file, **CONSOLE, **mode) as server:
+        wait_until_ready(server)
         assert post(server, "drain", reason="r") == (200, "The server is shutting down.")
-        assert server.process is not None
-        assert server.process.wait(WAIT_S) == 0
+        assert server.wait() == 0
 
 
 @pytest.mark.slow
@@ -109,8 +103,8 @@ def test_a_cluster_is_run_from_its_consoles(secret_file: str) -> None:
         ticket = client.acquire("orders/42", lease=3_600)
         asked = {"key": "orders/42", "token": ticket.token}
         other = (cluster.leader(unanimous=True) + 1) % 3
-        status, text = post(cluster.nodes[other], "release", **asked, reason="r")
-        assert (status, text.startswith("only the leader can end tickets")) == (409, True)
+        code, text = post(cluster.nodes[other], "release", **asked, reason="r")
+        assert (code, text.startswith("only the leader can end tickets")) == (409, True)
         assert not at_leader("transfer", slot=7)
         eventually(lambda: at_leader("transfer", slot=other), "the transfer begins")
         eventually(lambda: leader_says(f"All 3 nodes are up, and node {other} leads."), "it leads")
@@ -119,16 +113,3 @@ def test_a_cluster_is_run_from_its_consoles(secret_file: str) -> None:
         assert post(cluster.nodes[other], "drain", reason="r")[0] == 200
         assert cluster.nodes[other].wait() == 0
         eventually(lambda: leader_says(f"leads. Node {other} isn't connected."), "it is missed")
-
-
-def test_beyond_loopback_actions_need_tls() -> None:
-    actions = ConsoleActions(None, (Secret("ops", SECRET.encode()),))  # type: ignore[arg-type]
-    headers = {
-        "host": "10.0.0.1:5228",
-        "origin": "http://10.0.0.1:5228",
-        "authorization": f"Bearer {SECRET}",
-    }
-    request = Request("POST", "/console/drain?reason=r", headers, is_local=False)
-    answer = asyncio.run(actions.answer("drain", request))
-    assert answer.status == 403
-    assert b"TLS" in answer.body

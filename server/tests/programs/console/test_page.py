@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 from collections.abc import Iterator
@@ -12,12 +11,11 @@ from typing import Any
 import pytest
 from ticketing_server.driver.log import escape, readable
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerProcess, ServerThread, running_cluster
 
-from tests.patience import WAIT_S
+from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
-from tests.programs.cluster.test_failover import eventually
 from tests.programs.locks_in_use import locks_in_use
+from tests.programs.servers import CONSOLE, Server, running_cluster, state
 
 pytestmark = pytest.mark.slow
 
@@ -72,9 +70,9 @@ def browser() -> Iterator[Any]:
         running.close()
 
 
-def patient_server(**settings: str) -> ServerThread:
+def patient_server(**settings: str) -> Server:
     """Return a server that keeps the tests' silent clients connected while a browser loads."""
-    return ServerThread(keepalive="1h", **settings)
+    return Server(**CONSOLE, keepalive="1h", **settings)
 
 
 class Opened:
@@ -131,11 +129,6 @@ def secret_file(tmp_path: Path) -> str:
     return str(path)
 
 
-def applied(node: ServerProcess) -> int:
-    """Return the index of the last log entry that the node has applied."""
-    return int(json.loads(node.get("/status"))["node"]["applied"])
-
-
 def test_every_node_shows_all_keys_and_queues(browser: Any, secret_file: str) -> None:
     held = {f"orders/{number}": f"holder-{number % 5}" for number in range(HELD)}
     # 700 waiters queue for the same key. The rest each wait for a different key.
@@ -145,8 +138,11 @@ def test_every_node_shows_all_keys_and_queues(browser: Any, secret_file: str) ->
         running_cluster(http_host="localhost", admin_secret_file=secret_file) as cluster,
         locks_in_use(cluster.url, held, waiting),
     ):
-        filled = max(map(applied, cluster.nodes))
-        eventually(lambda: min(map(applied, cluster.nodes)) >= filled, "the followers catch up")
+        filled = max(state(node)[0] for node in cluster.nodes)
+        eventually(
+            lambda: min(state(node)[0] for node in cluster.nodes) >= filled,
+            "the followers catch up",
+        )
         for slot, node in enumerate(cluster.nodes):
             schemes = ("dark", "light") if slot % 2 else ("light", "dark")
             for width, scheme in zip((1440, 375), schemes, strict=True):
@@ -204,7 +200,7 @@ def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
     held = {f"orders/{number}": f"holder-{number % 5}" for number in range(60)}
     waiting = [(f"waiter-{number % 5}", "orders/42") for number in range(10)]
     with (
-        ServerProcess(admin_secret_file=secret_file) as server,
+        Server(**CONSOLE, admin_secret_file=secret_file) as server,
         locks_in_use(server.url, held, waiting),
     ):
         opened = Opened(browser, server.http_url)
@@ -326,7 +322,7 @@ def test_a_link_to_a_key_may_be_decoded(browser: Any, key: str) -> None:
 
 
 def test_says_that_the_server_does_not_answer_and_dims_the_rest(browser: Any) -> None:
-    server = ServerProcess()
+    server = Server(**CONSOLE)
     server.start()
     opened = Opened(browser, server.http_url)
     page = opened.show("")

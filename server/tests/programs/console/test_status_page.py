@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -11,14 +11,15 @@ from urllib.parse import quote
 import pytest
 from ticketing_server.driver.log import escape
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerProcess
 from ticketing_server.web.status import ITEMS_MAX
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.flood import Flooder, acquire, share
+from tests.programs.flood import acquire, flooder, share
+from tests.programs.marks import only_ticketingd, starts_both
+from tests.programs.servers import PYTHON, Server, status
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.slow_in_python
 
 AWKWARD = b'a "b"\\\n<i>\xff\xc3\xa9'
 QUERIES = (
@@ -32,14 +33,8 @@ QUERIES = (
 )
 
 
-def serving(command: list[str], **settings: str) -> ServerProcess:
-    server = ServerProcess(http_host="locks", keepalive="1h", **settings)
-    server.program = command
-    return server
-
-
-def page(server: ServerProcess) -> dict[str, Any]:
-    return json.loads(server.get("/status", WAIT_S))
+def serving(program: list[str] | None = None, **settings: str) -> Server:
+    return Server(program=program, http_host="locks", keepalive="1h", **settings)
 
 
 def masked(value: Any, *names: str) -> Any:
@@ -54,10 +49,11 @@ def masked(value: Any, *names: str) -> Any:
     }
 
 
+@starts_both
 @pytest.mark.parametrize("mode", ["memory", "durable"])
-def test_both_servers_show_the_same(program: str, mode: str, tmp_path: Path) -> None:
+def test_both_servers_show_the_same(program: list[str], mode: str, tmp_path: Path) -> None:
     pages, consoles = [], []
-    for number, command in enumerate((ServerProcess.command(), [program])):
+    for number, command in enumerate((PYTHON, program)):
         settings = {"data_dir": str(tmp_path / str(number))} if mode == "durable" else {}
         with serving(command, reattach_grace="1m", **settings) as server, ExitStack() as stack:
             wait_until_ready(server)
@@ -74,12 +70,12 @@ def test_both_servers_show_the_same(program: str, mode: str, tmp_path: Path) -> 
                 holder.socket.sendall(request)
                 assert holder.read_frame()[0] == c.REPLY_GRANTED
             waiter.acquire(b"read", wait_ms=c.WAIT_MS_FOREVER)
-            eventually(lambda: page(server)["waiters"] == 1, "the first one waits")
+            eventually(lambda: status(server)["waiters"] == 1, "the first one waits")
             gone.acquire(AWKWARD, wait_ms=3_600_000)
-            eventually(lambda: page(server)["waiters"] == 2, "the second one waits")
+            eventually(lambda: status(server)["waiters"] == 2, "the second one waits")
             gone.close()
-            eventually(lambda: page(server)["waiters_detached"], "it is detached")
-            pages.append(page(server))
+            eventually(lambda: status(server)["waiters_detached"], "it is detached")
+            pages.append(status(server))
             consoles.append([json.loads(server.get(f"/console/{it}", WAIT_S)) for it in QUERIES])
             # The charts and the health depend on how long the server has run, and how smoothly.
             for name in ("history", "health"):
@@ -93,9 +89,9 @@ def test_both_servers_show_the_same(program: str, mode: str, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(("grace", "left"), [("90m59s", "1 h 30 min"), ("24h59m", "1 d")])
-def test_a_pause_is_explained(command: list[str], grace: str, left: str) -> None:
-    with serving(command, restart_grace=grace) as server:
-        paused = page(server)["grants_paused"]
+def test_a_pause_is_explained(grace: str, left: str) -> None:
+    with serving(restart_grace=grace) as server:
+        paused = status(server)["grants_paused"]
     assert (paused["reason"], paused["left_s"] > 5_400) == ("restart_grace", True)
     assert paused["text"] == (
         f"Grants are paused for another {left}, because leases from before the restart may still be"
@@ -103,16 +99,16 @@ def test_a_pause_is_explained(command: list[str], grace: str, left: str) -> None
     )
 
 
-def test_the_oldest_waiters_are_listed_with_the_tickets_that_block_them(command: list[str]) -> None:
+def test_the_oldest_waiters_are_listed_with_the_tickets_that_block_them() -> None:
     keys = [b"key-%d" % number for number in range(3 * ITEMS_MAX)]
     with (
-        serving(command) as server,
-        closing(Flooder(server)) as holder,
-        closing(Flooder(server)) as waiter,
+        serving() as server,
+        flooder(server) as holder,
+        flooder(server) as waiter,
     ):
-        holder.send(acquire(1 + number, key) for number, key in enumerate(keys))
-        waiter.send(acquire(1 + number, key) for number, key in enumerate(reversed(keys)))
-        shown = page(server)
+        holder.execute(acquire(1 + number, key) for number, key in enumerate(keys))
+        waiter.execute(acquire(1 + number, key) for number, key in enumerate(reversed(keys)))
+        shown = status(server)
     expected = [[key.decode()] for key in reversed(keys)][:ITEMS_MAX]
     for name in ("tickets", "waiters"):
         assert [item["keys"] for item in shown[f"{name}_listed"]] == expected
@@ -120,13 +116,14 @@ def test_the_oldest_waiters_are_listed_with_the_tickets_that_block_them(command:
     assert shown["all_listed"] is False
 
 
-def test_the_largest_sets_end_a_list_early(program: str) -> None:
+@only_ticketingd("The Python server limits only the number of items.")
+def test_the_largest_sets_end_a_list_early() -> None:
     def keys(number: int) -> list[bytes]:
         names = (b"%d/%d" % (number, key) for key in range(c.SET_KEYS_MAX))
         return [name.ljust(c.KEY_BYTES_MAX, b"\xff") for name in names]
 
-    with serving([program]) as server, closing(Flooder(server)) as holder:
-        holder.send(acquire(1 + number, *keys(number)) for number in range(ITEMS_MAX))
-        shown = page(server)
+    with serving() as server, flooder(server) as holder:
+        holder.execute(acquire(1 + number, *keys(number)) for number in range(ITEMS_MAX))
+        shown = status(server)
     assert 1_000_000 < len(json.dumps(shown["tickets_listed"])) < 1_100_000
     assert (shown["tickets"], shown["all_listed"]) == (ITEMS_MAX, False)

@@ -13,23 +13,23 @@ from pathlib import Path
 
 import pytest
 from ticketing_server import cli
-from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import formats_gen as f
-from ticketing_server.testing import ServerProcess
 
 from tests.patience import WAIT_S, wait_until_ready
 from tests.plain_client import PlainClient
+from tests.programs.admin_tool import admin
 from tests.programs.durable.test_directory_advice import write_newer
-from tests.programs.durable_servers import answer, contents, durable, gauge, holder_tokens
+from tests.programs.durable_servers import answer, contents, durable, holder_tokens
 from tests.programs.flood import release
+from tests.programs.marks import starts_both, starts_none
 from tests.programs.released import test_released
+from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
 from tools.release.fixtures import FIXTURES, SETTINGS, access_settings, secret_of
 from tools.released import COMMITS
 
 pytestmark = pytest.mark.slow
 
-Capture = pytest.CaptureFixture[str]
 PORTS = ["--listen=127.0.0.1:0", "--http-listen=off"]
 FIRST_SEGMENT = "wal-000000000001"
 STOP_FILES = (
@@ -47,21 +47,22 @@ def message(stderr: str) -> str:
 
 def refusal(command: list[str], path: Path, *words: str) -> tuple[int, str]:
     """Return a server's exit code, and its message."""
-    argv = [*command, *PORTS, f"--data-dir={path}", *words]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=WAIT_S)
+    done = run(*PORTS, f"--data-dir={path}", *words, program=command)
     return done.returncode, message(done.stderr)
 
 
-def both_refuse(program: str, path: Path, root: Path, capsys: Capture) -> tuple[int, str]:
+def both_refuse(
+    program: list[str], path: Path, root: Path, capsys: pytest.CaptureFixture[str]
+) -> tuple[int, str]:
     """Check that both servers refuse a path alike, and that --check leaves `root` as it is."""
     before = contents(root)
     capsys.readouterr()
     code = cli.main(["--check", *PORTS, f"--data-dir={path}"])
     expected = code, message(capsys.readouterr().err)
     assert code != 0
-    assert refusal([program], path, "--check") == expected
+    assert refusal(program, path, "--check") == expected
     assert contents(root) == before
-    assert refusal([program], path) == expected
+    assert refusal(program, path) == expected
     return expected
 
 
@@ -94,9 +95,10 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 }
 
 
+@starts_both
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_a_damaged_or_stopped_directory(
-    damage: str, program: str, tmp_path: Path, capsys: Capture
+    damage: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     test_released.unpack(COMMITS[-1], "durable", tmp_path, 1)
     DAMAGE[damage](tmp_path)
@@ -108,19 +110,20 @@ def test_a_damaged_or_stopped_directory(
 @pytest.mark.parametrize("has_lock", [True, False])
 @pytest.mark.parametrize("what", ["log", "longer entry", "table", "snapshot", "identity"])
 def test_a_newer_directory_is_refused_untouched(
-    what: str, has_lock: bool, command: list[str], tmp_path: Path
+    what: str, has_lock: bool, program: list[str], tmp_path: Path
 ) -> None:
     before = write_untidy_newer(tmp_path, what, has_lock=has_lock)
     for words in (["--check"], []):
-        code, text = refusal(command, tmp_path, *words)
+        code, text = refusal(program, tmp_path, *words)
         assert (code, "Start the newer release again" in text) == (4, True), text
         assert contents(tmp_path) == before
 
 
+@starts_none
 @pytest.mark.parametrize("has_lock", [True, False])
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
 def test_the_offline_commands_leave_a_newer_directory_untouched(
-    what: str, has_lock: bool, tmp_path: Path, capsys: Capture
+    what: str, has_lock: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = write_untidy_newer(tmp_path, what, has_lock=has_lock)
     for words in (
@@ -133,8 +136,11 @@ def test_the_offline_commands_leave_a_newer_directory_untouched(
         assert "Start the newer release again" in capsys.readouterr().err
 
 
+@starts_none
 @pytest.mark.parametrize("what", ["table", "snapshot"])
-def test_a_newer_backup_is_called_that(what: str, tmp_path: Path, capsys: Capture) -> None:
+def test_a_newer_backup_is_called_that(
+    what: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     write_newer(tmp_path / "old", what)
     words = [f"--snapshot={snapshot(tmp_path / 'old')}", f"--data-dir={tmp_path}/new"]
     assert admin(["restore", *words]) == 4
@@ -152,16 +158,22 @@ def write_untidy_newer(path: Path, what: str, *, has_lock: bool) -> dict[Path, b
     return contents(path)
 
 
+@starts_both
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
-def test_a_newer_directory(what: str, program: str, tmp_path: Path, capsys: Capture) -> None:
+def test_a_newer_directory(
+    what: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     write_newer(tmp_path, what)
     assert both_refuse(program, tmp_path, tmp_path, capsys)[0] == 4
 
 
+@starts_both
 @pytest.mark.parametrize(
     "new", ["data/node0", "data/empty", "data/empty/deep", "link/a", ".", "absent/data", "file"]
 )
-def test_a_nested_or_mistyped_path(new: str, program: str, tmp_path: Path, capsys: Capture) -> None:
+def test_a_nested_or_mistyped_path(
+    new: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     (tmp_path / "data" / "empty").mkdir(parents=True)
     test_released.unpack(COMMITS[-1], "durable", tmp_path / "data", 1)
     (tmp_path / "link").symlink_to(tmp_path / "data" / "empty")
@@ -171,25 +183,28 @@ def test_a_nested_or_mistyped_path(new: str, program: str, tmp_path: Path, capsy
     assert contents(tmp_path) == before
 
 
-def test_a_link_that_leads_nowhere(program: str, tmp_path: Path) -> None:
+@starts_both
+def test_a_link_that_leads_nowhere(program: list[str], tmp_path: Path) -> None:
     (link := tmp_path / "link").symlink_to(tmp_path / "absent")
-    assert refusal([program], link) == refusal(ServerProcess.command(), link)
+    assert refusal(program, link) == refusal(PYTHON, link)
     assert not link.exists()
 
 
+@starts_both
 @pytest.mark.parametrize(("name", "nodes"), [("cluster", 3), ("recovered", 1)])
 def test_the_directory_of_a_cluster_node(
-    name: str, nodes: int, program: str, tmp_path: Path
+    name: str, nodes: int, program: list[str], tmp_path: Path
 ) -> None:
     test_released.unpack(COMMITS[-1], name, tmp_path, nodes)
-    code, text = refusal(ServerProcess.command(), tmp_path / "0")
+    code, text = refusal(PYTHON, tmp_path / "0")
     assert code == 4
     for words in ([], ["--check"]):
-        assert refusal([program], tmp_path / "0", *words) == (4, text)
+        assert refusal(program, tmp_path / "0", *words) == (4, text)
 
 
+@starts_both
 @pytest.mark.parametrize("name", [".", "lock", "identity", FIRST_SEGMENT])
-def test_missing_permissions(name: str, program: str, tmp_path: Path) -> None:
+def test_missing_permissions(name: str, program: list[str], tmp_path: Path) -> None:
     # In a user namespace of its own, root has no special rights to its files.
     plain = ["unshare", "--user"] if os.geteuid() == 0 else []
     if plain and subprocess.run([*plain, "true"]).returncode:
@@ -198,32 +213,33 @@ def test_missing_permissions(name: str, program: str, tmp_path: Path) -> None:
         test_released.unpack(COMMITS[-1], "durable", tmp_path, 1)
         (tmp_path / "lock").touch()
     (tmp_path / name).chmod(0o500 if name == "." else 0)
-    expected = refusal([*plain, *ServerProcess.command()], tmp_path)
+    expected = refusal([*plain, *PYTHON], tmp_path)
     assert expected[0] == 4
-    assert refusal([*plain, program], tmp_path) == expected
+    assert refusal([*plain, *program], tmp_path) == expected
 
 
-def test_a_directory_in_use(
-    command: list[str], program: str, tmp_path: Path, capsys: Capture
-) -> None:
-    with durable(command, tmp_path) as server:
+def test_a_directory_in_use(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with durable(tmp_path) as server:
         wait_until_ready(server)
-        code, text = both_refuse(program, tmp_path, tmp_path / "nothing", capsys)
+        code, text = both_refuse(ticketingd(), tmp_path, tmp_path / "nothing", capsys)
         assert (code, "is in use by another process" in text) == (4, True)
-        assert refusal(ServerProcess.command(), tmp_path) == (code, text)
+        assert refusal(PYTHON, tmp_path) == (code, text)
         assert admin(["recover", "--data-dir", str(tmp_path), "--yes"]) == 4
         assert answer(server, b"key") == c.REPLY_GRANTED
 
 
-def events(server: ServerProcess) -> list[dict[str, object]]:
+def events(server: Server) -> list[dict[str, object]]:
     """Return the warnings and errors in a JSON log, without their times."""
     lines = [json.loads(line) for line in server.log.splitlines()]
     return [line | {"time": ""} for line in lines if line["level"] in ("warning", "error")]
 
 
-def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(program: str, tmp_path: Path) -> None:
+@starts_both
+def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(
+    program: list[str], tmp_path: Path
+) -> None:
     path, torn = tmp_path / "data", tmp_path / "torn"
-    with durable([program], torn) as server, PlainClient(server.address) as client:
+    with durable(torn) as server, PlainClient(server.address) as client:
         client.hold(b"whole")
         client.hold(b"torn")
         server.kill()
@@ -231,12 +247,12 @@ def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(program: str, tmp_
     for name in ("replaced", "spare", "identity.tmp", f"snapshot-{9:020}-{0:08}", "notes"):
         (torn / name).write_bytes(b"damaged")
     results = []
-    for command in (ServerProcess.command(), [program]):
+    for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(torn, path)
         assert refusal(command, path, "--check")[0] == 0
         assert contents(path) == {path / old.name: data for old, data in contents(torn).items()}
-        with durable(command, path, log_format="json") as server:
+        with durable(path, command, log_format="json") as server:
             assert answer(server, b"whole") == c.REPLY_TIMED_OUT
             assert answer(server, b"torn") == c.REPLY_GRANTED
             server.terminate()
@@ -247,11 +263,12 @@ def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(program: str, tmp_
     assert results[1] == results[0]
 
 
-def test_a_new_directory_and_a_restart(program: str, tmp_path: Path) -> None:
+@starts_both
+def test_a_new_directory_and_a_restart(program: list[str], tmp_path: Path) -> None:
     path, results = tmp_path / "data", []
-    for command in (ServerProcess.command(), [program]):
+    for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
-        with closing(durable(command, path, log_format="json", restart_grace="1h")) as server:
+        with closing(durable(path, command, log_format="json", restart_grace="1h")) as server:
             for _ in range(2):
                 server.start()
                 assert answer(server, b"key") == c.REPLY_TIMED_OUT
@@ -266,8 +283,9 @@ def test_a_new_directory_and_a_restart(program: str, tmp_path: Path) -> None:
     assert results[1] == results[0]
 
 
-def test_a_data_directory_adds_the_same_metrics(program: str, tmp_path: Path) -> None:
-    def series(server: ServerProcess) -> set[str]:
+@starts_both
+def test_a_data_directory_adds_the_same_metrics(program: list[str], tmp_path: Path) -> None:
+    def series(server: Server) -> set[str]:
         with server:
             assert answer(server, b"key") == c.REPLY_GRANTED
             page = re.sub(r'cluster_id="\w{32}"', "cluster_id", server.get("/metrics", WAIT_S))
@@ -275,18 +293,18 @@ def test_a_data_directory_adds_the_same_metrics(program: str, tmp_path: Path) ->
         return {line if line[0] == "#" else line.rpartition(" ")[0] for line in page.splitlines()}
 
     added = []
-    for number, command in enumerate((ServerProcess.command(), [program])):
-        in_memory = ServerProcess()
-        in_memory.program = command
-        added.append(series(durable(command, tmp_path / str(number))) - series(in_memory))
+    for number, command in enumerate((PYTHON, program)):
+        in_memory = Server(program=command)
+        added.append(series(durable(tmp_path / str(number), command)) - series(in_memory))
     assert "ticketing_wal_bytes" in added[0]
     assert added[1] == added[0]
 
 
+@starts_both
 @pytest.mark.parametrize("name", ["durable", "backup"])
 @pytest.mark.parametrize("commit", test_released.WRITERS)
 def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
-    commit: str, name: str, program: str, tmp_path: Path
+    commit: str, name: str, tmp_path: Path
 ) -> None:
     path, expected = tmp_path / "data", test_released.EXPECTED[commit][name]
     path.mkdir()
@@ -302,7 +320,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
             tokens.setdefault(unescaped, []).append(int(ticket["token"]))
     access = access_settings(commit, tmp_path)
     with (
-        durable([program], path, reattach_grace="1d", **access) as server,
+        durable(path, reattach_grace="1d", **access) as server,
         PlainClient(server.address, secret_of(commit), version=5) as client,
     ):
         for key, held_by in tokens.items():
@@ -314,18 +332,19 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
         assert token > int(expected["last_token"])
         client.socket.sendall(release(2, token, b"new"))
         assert client.read_frame()[0] == c.REPLY_RELEASED
-    with ServerProcess(data_dir=str(path), **SETTINGS, **access) as reference:
+    with durable(path, PYTHON, **SETTINGS, **access) as reference:
         test_released.expect(commit, name, reference.url, lambda: reference)
 
 
-def test_a_restore_pauses_grants(program: str, tmp_path: Path) -> None:
+@starts_both
+def test_a_restore_pauses_grants(program: list[str], tmp_path: Path) -> None:
     path, written, results = tmp_path / "data", tmp_path / "written", []
     words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
     assert admin(["restore", "--data-dir", str(written), "--restart-grace", "1h", *words]) == 0
-    for command in (ServerProcess.command(), [program]):
+    for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(written, path)
-        with durable(command, path, log_format="json") as server:
+        with durable(path, command, log_format="json") as server:
             assert answer(server, b"free") == c.REPLY_TIMED_OUT
             assert 3_000 < gauge(server, 'grants_paused_seconds{reason="restore"}') <= 3_600
             tickets = gauge(server, "tickets")
@@ -336,13 +355,13 @@ def test_a_restore_pauses_grants(program: str, tmp_path: Path) -> None:
     assert results[1] == results[0]
 
 
-def test_recover_ends_the_pause_of_a_restore(program: str, tmp_path: Path) -> None:
+def test_recover_ends_the_pause_of_a_restore(tmp_path: Path) -> None:
     words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
     assert admin(["restore", "--data-dir", str(tmp_path), *words]) == 0
-    with durable([program], tmp_path) as server:
+    with durable(tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_TIMED_OUT
         assert "run `ticketing-admin recover` with a shorter --restart-grace" in server.log
     assert admin(["recover", "--data-dir", str(tmp_path), "--yes", "--restart-grace", "0"]) == 0
-    with durable([program], tmp_path) as server:
+    with durable(tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_GRANTED
         assert answer(server, b"orders/42") == c.REPLY_TIMED_OUT

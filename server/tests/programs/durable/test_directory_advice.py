@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import closing
 from itertools import count
 from pathlib import Path
 from zlib import crc32
 
 import pytest
-import ticketing_server
 from ticketing_server.cluster import entries, snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -18,9 +16,9 @@ from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import founding_entry
 from ticketing_server.raft.messages import NOOP, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
-from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Store
-from ticketing_server.testing import ServerThread
+
+from tests.programs.durable_servers import durable
 
 NEWER = TABLE_VERSION + 1
 
@@ -50,18 +48,12 @@ def write_newer(path: Path, what: str) -> None:
         (path / what).write_bytes(data + crc32(data).to_bytes(4, "big"))
 
 
-def refusal(path: Path, **settings: str) -> str:
-    with pytest.raises(UnusableDirectory) as refused, ServerThread(data_dir=str(path), **settings):
-        pass
-    return str(refused.value)
-
-
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
 def test_a_node_that_was_rolled_back_is_told_to_keep_its_directory(
     what: str, tmp_path: Path
 ) -> None:
     write_newer(tmp_path, what)
-    text = refusal(tmp_path)
+    text = durable(tmp_path).refusal()
     assert "Start the newer release again" in text
     assert "empty one" not in text
 
@@ -69,13 +61,6 @@ def test_a_node_that_was_rolled_back_is_told_to_keep_its_directory(
 @pytest.mark.parametrize("damaged", ["identity", "retired"])
 def test_the_advice_to_start_empty_has_its_condition(damaged: str, tmp_path: Path) -> None:
     (tmp_path / damaged).write_bytes(b"damaged")
-    text = refusal(tmp_path)
+    text = durable(tmp_path).refusal()
     assert "If the other nodes have a leader" in text
     assert "Never empty a majority" in text
-
-
-def test_that_advice_is_written_in_one_place() -> None:
-    advice = re.compile(r"with an empty one|choose another directory")
-    root = Path(ticketing_server.__file__).parent
-    texts = {path.name: re.sub(r'"\s+f?"', "", path.read_text()) for path in root.rglob("*.py")}
-    assert [name for name, text in texts.items() if advice.search(text)] == ["directory.py"]

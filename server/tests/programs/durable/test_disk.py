@@ -5,12 +5,11 @@ from __future__ import annotations
 import select
 import signal
 import time
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ServerProcess
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.plain_client import PlainClient
@@ -19,22 +18,23 @@ from tests.programs.durable_servers import (
     LARGE_TABLE_SETS,
     answer,
     durable,
-    gauge,
     make_table_large,
 )
-from tests.programs.flood import HOUR_MS, Flooder, acquire, release
+from tests.programs.flood import HOUR_MS, acquire, flooder, release
+from tests.programs.marks import only_ticketingd, starts_both
 from tests.programs.refusals import injected
+from tests.programs.servers import PYTHON, Server, gauge
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.slow_in_python
 
 
-def syncs(server: ServerProcess, fault: str) -> AbstractContextManager[None]:
+def syncs(server: Server, fault: str) -> AbstractContextManager[None]:
     return injected(server.pid, "fsync,fdatasync", fault)
 
 
-def test_nothing_is_answered_before_it_is_on_disk(command: list[str], tmp_path: Path) -> None:
+def test_nothing_is_answered_before_it_is_on_disk(tmp_path: Path) -> None:
     with (
-        durable(command, tmp_path) as server,
+        durable(tmp_path) as server,
         PlainClient(server.address) as holder,
         PlainClient(server.address, client_id=2) as waiter,
         PlainClient(server.address, client_id=3) as newcomer,
@@ -53,10 +53,9 @@ def test_nothing_is_answered_before_it_is_on_disk(command: list[str], tmp_path: 
         wait_until_ready(server)
 
 
-def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(
-    program: str, tmp_path: Path
-) -> None:
-    with durable([program], tmp_path) as server, PlainClient(server.address) as client:
+@only_ticketingd("tests/driver has the Python server's test.")
+def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(tmp_path: Path) -> None:
+    with durable(tmp_path) as server, PlainClient(server.address) as client:
         client.hold(b"key", HOUR_MS)
         with syncs(server, "delay_enter=600s"):
             client.acquire(b"other")
@@ -70,10 +69,8 @@ def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(
 
 
 @pytest.mark.parametrize(("error", "text"), [("EIO", "Input/output"), ("ENOSPC", "No space left")])
-def test_a_failed_sync_is_never_tried_again(
-    error: str, text: str, command: list[str], tmp_path: Path
-) -> None:
-    with durable(command, tmp_path) as server, PlainClient(server.address) as client:
+def test_a_failed_sync_is_never_tried_again(error: str, text: str, tmp_path: Path) -> None:
+    with durable(tmp_path) as server, PlainClient(server.address) as client:
         client.hold(b"key", HOUR_MS)
         with syncs(server, f"error={error}:when=1"):
             client.acquire(b"other")
@@ -84,21 +81,22 @@ def test_a_failed_sync_is_never_tried_again(
         assert answer(server, b"key") == c.REPLY_TIMED_OUT
 
 
-def grow_until_snapshot(server: ServerProcess, path: Path) -> Path:
+def grow_until_snapshot(server: Server, path: Path) -> Path:
     """Fill the log until a new snapshot has replaced the old one, and return its file."""
     old, give_up_s = set(path.glob("snapshot-*")), time.monotonic() + 3 * WAIT_S
-    with closing(Flooder(server)) as client:
+    with flooder(server) as client:
         while set(path.glob("snapshot-*")) <= old:
             assert time.monotonic() < give_up_s, "a snapshot is begun"
-            client.send(FILLER)
+            client.execute(FILLER)
     eventually(lambda: gauge(server, "snapshot_duration_seconds_count") > 0, "it is stored")
     (file,) = path.glob("snapshot-*")
     return file
 
 
+@starts_both
 @pytest.mark.parametrize("is_large", [False, True], ids=["small", "large"])
-def test_a_snapshot_replaces_the_log(is_large: bool, program: str, tmp_path: Path) -> None:
-    with durable([program], tmp_path) as server:
+def test_a_snapshot_replaces_the_log(is_large: bool, program: list[str], tmp_path: Path) -> None:
+    with durable(tmp_path) as server:
         if is_large:
             make_table_large(server)
         # The second snapshot builds on the first.
@@ -109,7 +107,7 @@ def test_a_snapshot_replaces_the_log(is_large: bool, program: str, tmp_path: Pat
             server.kill()
             server.start()
         assert "snapshot_failed" not in server.log
-        for command in ([program], ServerProcess.command()):
+        for command in (program, PYTHON):
             assert server.terminate() == 0
             server.program = command
             server.start()
@@ -117,8 +115,9 @@ def test_a_snapshot_replaces_the_log(is_large: bool, program: str, tmp_path: Pat
             assert gauge(server, "tickets") == 3 + is_large * LARGE_TABLE_SETS
 
 
-def test_a_damaged_snapshot_is_replaced_from_memory(program: str, tmp_path: Path) -> None:
-    with durable([program], tmp_path) as server:
+@only_ticketingd("tests/driver has the Python server's test.")
+def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path) -> None:
+    with durable(tmp_path) as server:
         make_table_large(server)
         file = grow_until_snapshot(server, tmp_path)
         server.terminate()
@@ -133,10 +132,8 @@ def test_a_damaged_snapshot_is_replaced_from_memory(program: str, tmp_path: Path
 
 
 @pytest.mark.parametrize("grace", ["1h", "1ms"])
-def test_a_waiter_keeps_its_place_for_the_failover_grace(
-    grace: str, command: list[str], tmp_path: Path
-) -> None:
-    with durable(command, tmp_path, failover_grace=grace) as server:
+def test_a_waiter_keeps_its_place_for_the_failover_grace(grace: str, tmp_path: Path) -> None:
+    with durable(tmp_path, failover_grace=grace) as server:
         with (
             PlainClient(server.address) as holder,
             PlainClient(server.address, client_id=2) as first,
@@ -161,10 +158,10 @@ def test_a_waiter_keeps_its_place_for_the_failover_grace(
                 assert first.hold(b"key") > token
 
 
-def test_sigterm_keeps_tickets_and_waiters(command: list[str], tmp_path: Path) -> None:
-    with durable(command, tmp_path, reattach_grace="1h") as server:
-        with closing(Flooder(server)) as client:
-            assert client.send([acquire(1, b"key"), acquire(2, b"key")]) == b"A"
+def test_sigterm_keeps_tickets_and_waiters(tmp_path: Path) -> None:
+    with durable(tmp_path, reattach_grace="1h") as server:
+        with flooder(server) as client:
+            assert client.execute([acquire(1, b"key"), acquire(2, b"key")]) == b"A"
             server.send_signal(signal.SIGTERM)
         assert server.wait() == 0
         server.start()
@@ -173,15 +170,15 @@ def test_sigterm_keeps_tickets_and_waiters(command: list[str], tmp_path: Path) -
         assert not list(tmp_path.glob("torn*"))
 
 
-def test_with_too_many_held_keys_no_waiter_may_add_one(command: list[str], tmp_path: Path) -> None:
-    with durable(command, tmp_path) as server, closing(Flooder(server)) as client:
-        assert client.send(acquire(1 + key, b"%d" % key) for key in range(3)) == b"AAA"
+def test_with_too_many_held_keys_no_waiter_may_add_one(tmp_path: Path) -> None:
+    with durable(tmp_path) as server, flooder(server) as client:
+        assert client.execute(acquire(1 + key, b"%d" % key) for key in range(3)) == b"AAA"
     with (
-        durable(command, tmp_path, max_memory="256MiB", max_held_keys="2") as server,
-        closing(Flooder(server)) as client,
+        durable(tmp_path, max_memory="256MiB", max_held_keys="2") as server,
+        flooder(server) as client,
     ):
         adds_key = acquire(1, b"0", b"new", wait_ms=0)
-        eventually(lambda: client.send([adds_key]) == b"B", "the server notices")
-        assert client.send([acquire(2, b"0"), acquire(3, b"1", b"2")]) == b""
-        assert client.send([acquire(4, b"0", b"new"), acquire(5, b"new")]) == b"BB"
+        eventually(lambda: client.execute([adds_key]) == b"B", "the server notices")
+        assert client.execute([acquire(2, b"0"), acquire(3, b"1", b"2")]) == b""
+        assert client.execute([acquire(4, b"0", b"new"), acquire(5, b"new")]) == b"BB"
         assert (gauge(server, "tickets"), gauge(server, "waiters")) == (3, 2)

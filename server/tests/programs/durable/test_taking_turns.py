@@ -14,18 +14,20 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import formats_gen as f
-from ticketing_server.testing import ServerProcess
 
 from tests.patience import WAIT_S
+from tests.plain_client import PlainClient
+from tests.programs.admin_tool import admin
 from tests.programs.durable_servers import FILLER, durable, holder_tokens, inspect, make_table_large
-from tests.programs.flood import Flooder, acquire, release
+from tests.programs.flood import acquire, flooder, release
+from tests.programs.marks import starts_both
+from tests.programs.servers import PYTHON, Server
 from tools.release.fixtures import FIXTURES
 from tools.released import COMMITS
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, starts_both]
 
 MOMENTS = ("load", "start-up", "segment", "snapshot")
 WEIGHTS = (4, 2, 2, 1)
@@ -49,7 +51,7 @@ class Ledger:
         self._numbers = count(1)
         self._random = random.Random()
 
-    def work(self, client: Flooder) -> None:
+    def work(self, client: PlainClient) -> None:
         """Acquire some new keys, and release some old ones."""
         keys = {next(self._numbers): b"" for _ in range(self._random.randint(1, 16))}
         requests = [acquire(number, b"key %d" % number, wait_ms=0) for number in keys]
@@ -70,11 +72,11 @@ class Ledger:
             else:
                 self.faults[f"replies {op:c}"] += 1
 
-    def check(self, server: ServerProcess) -> None:
+    def check(self, server: Server) -> None:
         """Compare the tickets, and the keys released since the last check, with the server's."""
         expected = [(key, [token]) for key, token in self.held.items()]
         expected += [(key, []) for key in self.released]
-        with closing(Flooder(server)) as client:
+        with flooder(server) as client:
             for begin in range(0, len(expected), 500):
                 part = dict(enumerate(expected[begin : begin + 500], 1))
                 for op, body in client.ask([inspect(at, key) for at, (key, _) in part.items()]):
@@ -93,8 +95,8 @@ def with_high_tokens(path: Path) -> None:
     assert admin(["restore", f"--data-dir={path}", *words]) == 0
 
 
-def until_killed(server: ServerProcess, step: Callable[[Flooder], object]) -> None:
-    with suppress(ConnectionError), closing(Flooder(server)) as client:
+def until_killed(server: Server, step: Callable[[PlainClient], object]) -> None:
+    with suppress(ConnectionError), flooder(server) as client:
         while True:
             step(client)
 
@@ -111,7 +113,7 @@ def await_change(path: Path, *prefixes: str) -> None:
         time.sleep(0.0002)
 
 
-def kill_under_load(server: ServerProcess, path: Path, ledger: Ledger, moment: str) -> None:
+def kill_under_load(server: Server, path: Path, ledger: Ledger, moment: str) -> None:
     with ThreadPoolExecutor(1 + FILLERS) as pool:
         loads = [pool.submit(until_killed, server, ledger.work)]
         for _ in range(0 if moment == "load" else FILLERS):
@@ -132,7 +134,7 @@ def kill_under_load(server: ServerProcess, path: Path, ledger: Ledger, moment: s
             load.result()
 
 
-def begin_to_read(server: ServerProcess, path: Path) -> None:
+def begin_to_read(server: Server, path: Path) -> None:
     """Start the server, and return once it has opened its directory."""
 
     def is_open() -> bool:
@@ -161,10 +163,10 @@ def leftovers(path: Path) -> Iterator[str]:
 
 
 def test_no_grant_is_lost_and_no_token_falls(
-    program: str, tmp_path: Path, pytestconfig: pytest.Config
+    program: list[str], tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:
     """REQ-DURABLE-KEEPS"""
-    commands = {"ticketingd": [program], "ticketing-server": ServerProcess.command()}
+    commands = {"ticketingd": program, "ticketing-server": PYTHON}
     moments = [moment for moment in MOMENTS for _ in commands]
     turns = pytestconfig.getoption("--turns", None) or len(moments)
     moments += random.choices(MOMENTS, WEIGHTS, k=max(0, turns - len(moments)))
@@ -173,7 +175,7 @@ def test_no_grant_is_lost_and_no_token_falls(
     reading_s: dict[str, float] = {}
     for turn, moment in enumerate(moments[:turns]):
         name = list(commands)[turn % 2]
-        with closing(durable(commands[name], tmp_path)) as server:
+        with closing(durable(tmp_path, commands[name])) as server:
             begin_to_read(server, tmp_path)
             if moment == "start-up":
                 time.sleep(random.uniform(0, reading_s[name]))
@@ -192,20 +194,20 @@ def test_no_grant_is_lost_and_no_token_falls(
             assert not +ledger.faults, f"in turn {turn}:\n{server.log}"
         kills.update([f"{name} in {moment}", *leftovers(tmp_path)])
     for command in commands.values():
-        with durable(command, tmp_path) as server, closing(Flooder(server)) as client:
+        with durable(tmp_path, command) as server, flooder(server) as client:
             ledger.check(server)
             ledger.work(client)
     print(f"\n{turns} kills: {dict(sorted(kills.items()))}\n{dict(ledger.counts)}")
     assert not +ledger.faults
 
 
-def test_the_ledger_notices_a_directory_that_was_set_back(program: str, tmp_path: Path) -> None:
+def test_the_ledger_notices_a_directory_that_was_set_back(tmp_path: Path) -> None:
     path, copy, ledger = tmp_path / "data", tmp_path / "copy", Ledger()
     with_high_tokens(path)
     shutil.copytree(path, copy)
     for directory in (path, copy):
         assert not +ledger.faults
-        with durable([program], directory) as server, closing(Flooder(server)) as client:
+        with durable(directory) as server, flooder(server) as client:
             ledger.check(server)
             ledger.work(client)
     assert set(+ledger.faults) == {"lost grants", "fallen tokens"}

@@ -13,7 +13,6 @@ import signal
 import struct
 import time
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
@@ -28,10 +27,11 @@ from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import ClusterProcesses, ServerProcess
 
 from tests.patience import WAIT_S, eventually, readiness
-from tests.plain_client import PlainClient
-from tests.programs.durable_servers import FILLER, durable, gauge, make_table_large
-from tests.programs.flood import HOUR_MS, SIGN_OF_LIFE, Flooder, acquire, long_keys
+from tests.plain_client import SIGN_OF_LIFE, PlainClient
+from tests.programs.durable_servers import FILLER, make_table_large
+from tests.programs.flood import HOUR_MS, acquire, flooder, long_keys
 from tests.programs.io_sweep.tracer import thread_states
+from tests.programs.servers import gauge
 
 POLL_S = 0.1
 OLD_SECRET, NEW_SECRET = "the-secret-before-the-reload", "the-secret-after-the-reload"
@@ -72,7 +72,7 @@ class Life:
         if step.is_in_cluster:
             self.servers = ClusterProcesses(folder, **settings).nodes
         else:
-            self.servers = [durable(programs.node, self.data, **settings)]
+            self.servers = [alone(programs.node, self.data, **settings)]
         self.node, *self.peers = self.servers
         for server in self.servers:
             server.program = programs.node if server is self.node else programs.others
@@ -193,7 +193,7 @@ class Life:
 
     def write(self, server: ServerProcess, megabytes: float) -> None:
         """Add this much to the log."""
-        with closing(Flooder(server)) as client:
+        with flooder(server) as client:
             for _ in range(int(5 * megabytes)):
                 if refusal := dict(client.ask(FILLER)).get(c.REPLY_ERROR):
                     raise Refused(f"an acquire got {refusal[9:]!r}")
@@ -250,6 +250,12 @@ def _reply(client: PlainClient) -> tuple[int, bytes]:
 
 def _page(server: ServerProcess) -> dict:
     return json.loads(server.get("/status", WAIT_S))["node"]
+
+
+def alone(program: list[str], path: Path, **settings: str) -> ServerProcess:
+    server = ServerProcess(data_dir=str(path), **settings)
+    server.program = program
+    return server
 
 
 def _state(server: ServerProcess) -> tuple[int, str]:
@@ -385,9 +391,9 @@ def _write_without(life: Life, absent: ServerProcess, megabytes: float) -> list[
         leader = next((it for it in others if _page(it)["role"] == "leader"), None)
         if leader is None:
             raise Refused("there is no leader")
-        with closing(Flooder(leader)) as client:
+        with flooder(leader) as client:
             # A snapshot with these keys is too large to be decoded on the event loop.
-            client.send(acquire(at, *long_keys(at, 16), wait_ms=0) for at in range(1, 150))
+            client.execute(acquire(at, *long_keys(at, 16), wait_ms=0) for at in range(1, 150))
         life.write(leader, megabytes)
         life.grant(leader)
 

@@ -16,10 +16,9 @@ from pathlib import Path
 from ticketing_server.testing import ServerBroken
 
 from tests.patience import WAIT_S, readiness
-from tests.programs.durable_servers import durable
 from tests.programs.io_sweep import rules
 from tests.programs.io_sweep.cases import Case, Recording
-from tests.programs.io_sweep.life import Broken, Life, Refused, copy_state, passes
+from tests.programs.io_sweep.life import Broken, Life, Refused, alone, copy_state, passes
 from tests.programs.io_sweep.tracer import Tracer
 
 FAULT_S = 2.5
@@ -147,7 +146,7 @@ class _Trial:
             if self.node.alive and grants and not life.peers and self.tracer.has_fired():
                 shutil.copytree(life.data, image)
         if image.exists():
-            with closing(durable(life.programs.others, image)) as server:
+            with closing(alone(life.programs.others, image)) as server:
                 server.start()
                 life.check_grants(server, grants, secret="")
 

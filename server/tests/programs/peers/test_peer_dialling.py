@@ -3,34 +3,28 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
-from ticketing_server.testing import Certificates, ServerProcess, make_certificates
+from ticketing_server.testing import Certificates, make_certificates
 
 from tests.patience import eventually
-from tests.programs.hand_made_peer import SECRET, Beside
+from tests.programs.hand_made_peer import Beside
+from tests.programs.servers import CLUSTER_SECRET, PYTHON, Server
 from tests.programs.system_faults import HANG, SystemFaults
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.slow_in_python
 
 NAME = "b.example"
 FAILED = f"the DNS look-up of {NAME} failed: Temporary failure in name resolution"
 
 
 @pytest.fixture
-def stack() -> Iterator[ExitStack]:
-    with ExitStack() as opened:
-        yield opened
-
-
-@pytest.fixture
-def named(stack: ExitStack, command: list[str], tmp_path: Path) -> Beside:
+def named(stack: ExitStack, tmp_path: Path) -> Beside:
     """A node that knows its peer only as `NAME`."""
-    return Beside(stack, command, tmp_path, 0, NAME)
+    return Beside(stack, tmp_path, 0, NAME)
 
 
 @pytest.fixture
@@ -105,12 +99,12 @@ def tls_flags(own: Certificates, trusted: Certificates) -> list[str]:
     return [f"--peer-tls-{name}={path}" for name, path in files.items()]
 
 
-def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> ServerProcess:
+def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> Server:
     """Start a real node in slot 1."""
     beside.listener.close()
-    peer = ServerProcess(
-        env={CLUSTER_SECRET_ENV: SECRET}, cluster=beside.members.replace(NAME, "127.0.0.1"),
-        slot="1", data_dir=str(beside.data.with_name("peer")),
+    peer = Server(
+        env={CLUSTER_SECRET_ENV: CLUSTER_SECRET}, cluster=beside.members.replace(NAME, "127.0.0.1"),
+        program=PYTHON, slot="1", data_dir=str(beside.data.with_name("peer")),
     )  # fmt: skip
     peer.arguments = arguments
     stack.enter_context(closing(peer)).start()
@@ -150,13 +144,12 @@ def test_a_certificate_must_contain_the_name_not_its_address(
     ],
 )
 def test_tls_needs_one_authority_at_both_ends(
-    slot: int, own: str, theirs: str, event: str, text: str, stack: ExitStack, command: list[str],
-    tmp_path: Path,
-) -> None:  # fmt: skip
+    slot: int, own: str, theirs: str, event: str, text: str, stack: ExitStack,
+    tmp_path: Path) -> None:  # fmt: skip
     (tmp_path / "foreign").mkdir()
     good, foreign = make_certificates(tmp_path), make_certificates(tmp_path / "foreign")
     flags = {"none": [], "good": tls_flags(good, good), "foreign": tls_flags(foreign, good)}
-    beside = Beside(stack, command, tmp_path, slot)
+    beside = Beside(stack, tmp_path, slot)
     beside.node.arguments = flags[own]
     peer = python_peer(stack, beside, flags[theirs])
     beside.node.start()

@@ -27,12 +27,10 @@ from ticketing_server.raft.messages import (
     Snapshot,
 )
 
-from tests.driver.test_node_driver import restore
 from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.programs.durable_servers import write_lone_voter
 from tests.programs.flood import memory_bytes
 from tests.programs.hand_made_peer import CARD, Beside
-
-pytestmark = pytest.mark.slow
 
 OTHER_CLUSTER = b"o" * 16
 EITHER_END = pytest.mark.parametrize("unstarted", [0, 2], ids=["dials", "accepts"], indirect=True)
@@ -41,9 +39,9 @@ OFFER = frames.encode_snapshot(InstallSnapshot(0, 0, 6, SNAPSHOT, 1), 3)
 
 
 @pytest.fixture
-def unstarted(request, command: list[str], tmp_path: Path) -> Iterator[Beside]:
+def unstarted(request, tmp_path: Path) -> Iterator[Beside]:
     with ExitStack() as stack:
-        made = Beside(stack, command, tmp_path, getattr(request, "param", 2))
+        made = Beside(stack, tmp_path, getattr(request, "param", 2))
         yield made
         assert made.node.terminate() == made.exit_code
 
@@ -57,7 +55,7 @@ def empty(unstarted: Beside) -> Beside:
 @pytest.fixture
 def founded(unstarted: Beside) -> Beside:
     """The only voter of its cluster."""
-    restore(unstarted.data, unstarted.slot)
+    write_lone_voter(unstarted.data, unstarted.slot)
     unstarted.node.start()
     wait_until_ready(unstarted.node)
     return unstarted
@@ -114,6 +112,7 @@ def test_a_peer_that_joins_another_cluster_is_left(founded: Beside) -> None:
 
 @EITHER_END
 def test_an_old_node_is_refused_once_the_table_version_has_risen(founded: Beside) -> None:
+    """REQ-UPGRADE-NEVERBACK, whichever node dials."""
     risen = f"\nticketing_table_version {TABLE_VERSION}"
     eventually(lambda: risen in founded.node.get("/metrics"), "the version rises")
     end = founded.open(CONTROL, table_versions=(1, 1))

@@ -13,10 +13,12 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
-from ticketing_server.testing import ServerProcess, make_certificates, start_together
+from ticketing_server.testing import make_certificates, start_together
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.programs.servers import Server
 from tests.programs.system_faults import HANG, SystemFaults
+from tools.environments import ROOT
 
 SECRET = "0123456789abcdef0123456789abcdef"
 
@@ -36,7 +38,7 @@ def test_sigterm_ends_a_server_that_waits_for_its_own_name(setting: str, tmp_pat
         members = ",".join(f"127.0.0.1:{port}/127.0.0.1:{port + 3}" for port in (1, 2, 3))
         settings |= {"cluster": members, "slot": "2", "data_dir": str(tmp_path / "data")}
     env = {"TICKETING_CLUSTER_SECRET": SECRET * 2} if "cluster" in settings else {}
-    with closing(ServerProcess(SECRET, env, restart_grace="0", **settings)) as server:
+    with closing(Server(SECRET, env, restart_grace="0", **settings)) as server:
         faults = SystemFaults(tmp_path / "faults", server)
         faults.resolve("a.example", HANG)
         server.begin()
@@ -74,11 +76,11 @@ class NameServers:
             self._second.sendto(header + query[12 : at + 5] + record, sender)
 
 
-def _node(program: list[str], folder: Path, slot: int, host: str) -> ServerProcess:
+def _node(program: list[str], folder: Path, slot: int, host: str) -> Server:
     cluster = ",".join(
         f"{name}.example:5226/127.0.0.1:{6000 + number}" for number, name in enumerate("abc")
     )
-    node = ServerProcess(
+    node = Server(
         SECRET, env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]}, cluster=cluster, slot=str(slot),
         listen=f"127.0.0.1:{6000 + slot}", peer_listen=f"{host}:5226",
         data_dir=str(folder / str(slot)),
@@ -147,8 +149,13 @@ def test_a_cluster_works_although_the_first_name_server_is_silent(tmp_path: Path
         pytest.skip("namespaces require Linux, root, and the programs unshare and ip")
     if subprocess.run([*unshare, "true"], check=False).returncode:
         pytest.skip("this system doesn't allow new namespaces")
-    inside = [sys.executable, __file__, tmp_path, *ServerProcess.command()]
-    subprocess.run([*unshare, *inside], timeout=5 * WAIT_S, check=True)
+    inside = [sys.executable, "-m", __name__, tmp_path, *Server.command()]
+    subprocess.run(
+        [*unshare, *inside],
+        timeout=5 * WAIT_S,
+        check=True,
+        env=os.environ | {"PYTHONPATH": f"{ROOT}:{ROOT}/server"},
+    )
 
 
 if __name__ == "__main__":

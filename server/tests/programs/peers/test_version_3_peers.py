@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ClusterProcesses, ServerProcess
 
 from tests.patience import eventually, wait_until_ready
+from tests.programs.marks import starts_both
 from tests.programs.released.test_recovery_with_released import old_program as old_program
+from tests.programs.servers import PYTHON, Cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, starts_both]
 
 
-def warnings_beside(peer: list[str], program: str, folder: Path) -> list[str]:
+def warnings_beside(peer: list[str], folder: Path) -> list[str]:
     """Return what ticketingd says about today's Python node in slot 1, and `peer` in slot 2."""
-    with closing(ClusterProcesses(folder)) as cluster:
+    with Cluster(folder) as cluster:
         native = cluster.nodes[0]
-        native.program, cluster.nodes[2].program = [program], peer
+        cluster.nodes[1].program, cluster.nodes[2].program = PYTHON, peer
         cluster.start()
         wait_until_ready(*cluster.nodes)
         eventually(lambda: native.log.count(" peer_up ") >= 2, "it has met both peers")
@@ -31,14 +31,14 @@ def assert_only_about_slot_2(lines: list[str]) -> None:
     assert all(" warning " in line and "slot=2" in line for line in lines)
 
 
-def test_a_peer_that_listens_for_version_3(program: str, tmp_path: Path) -> None:
-    peer = [*ServerProcess.command(), "--listen-v3=127.0.0.1:0"]
-    assert_only_about_slot_2(warnings_beside(peer, program, tmp_path))
+def test_a_peer_that_listens_for_version_3(tmp_path: Path) -> None:
+    peer = [*PYTHON, "--listen-v3=127.0.0.1:0"]
+    assert_only_about_slot_2(warnings_beside(peer, tmp_path))
 
 
-def test_a_released_peer_does_not_say(old_program: list[str], program: str, tmp_path: Path) -> None:
-    assert_only_about_slot_2(warnings_beside(old_program, program, tmp_path))
+def test_a_released_peer_does_not_say(old_program: list[str], tmp_path: Path) -> None:
+    assert_only_about_slot_2(warnings_beside(old_program, tmp_path))
 
 
-def test_peers_without_version_3_cause_no_warning(program: str, tmp_path: Path) -> None:
-    assert warnings_beside([program], program, tmp_path) == []
+def test_peers_without_version_3_cause_no_warning(program: list[str], tmp_path: Path) -> None:
+    assert warnings_beside(program, tmp_path) == []

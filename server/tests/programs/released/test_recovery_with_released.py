@@ -5,17 +5,17 @@ from __future__ import annotations
 import shutil
 import sys
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
-from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses, start_together
+from ticketing_server.testing import start_together
 
 from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.durable.test_lost_data import CLIENT_IDS
+from tests.programs.admin_tool import admin
+from tests.programs.flood import CLIENT_IDS
+from tests.programs.servers import Cluster, Server
 from tools import released
 
 pytestmark = pytest.mark.slow
@@ -38,35 +38,35 @@ def old_program(request: pytest.FixtureRequest) -> list[str]:
 
 
 @pytest.fixture
-def cluster(old_program: list[str], tmp_path: Path) -> Iterator[ClusterProcesses]:
+def cluster(old_program: list[str], tmp_path: Path) -> Iterator[Cluster]:
     """A cluster that isn't started yet. Slots 1 and 2 have the released server."""
-    with closing(ClusterProcesses(tmp_path)) as made:
+    with Cluster(tmp_path) as made:
         for node in made.nodes[1:]:
             node.program = old_program
         yield made
 
 
-def answer(cluster: ClusterProcesses) -> int:
-    address = cluster.nodes[cluster.leader()].address
-    with PlainClient(address, client_id=next(CLIENT_IDS)) as client:
+def try_key(node: Server) -> int:
+    """Like `answer`, in the protocol version that every release speaks."""
+    with PlainClient(node.address, client_id=next(CLIENT_IDS)) as client:
         client.acquire(b"key")
         return client.read_frame()[0]
 
 
-def test_released_nodes_keep_the_pause_of_a_new_cluster(cluster: ClusterProcesses) -> None:
+def test_released_nodes_keep_the_pause_of_a_new_cluster(cluster: Cluster) -> None:
     cluster.nodes[0].arguments = ["--restart-grace", "1h"]
     cluster.start()
     wait_until_ready(*cluster.nodes)
     cluster.leader(unanimous=True)
     cluster.stop(0)
-    assert answer(cluster) == c.REPLY_TIMED_OUT
+    assert try_key(cluster.nodes[cluster.leader()]) == c.REPLY_TIMED_OUT
     assert not any("peer_bad_frame" in node.log for node in cluster.nodes)
 
 
 # Nodes of later releases know that they were replaced, and stop instead.
 @pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54"], indirect=True)
 def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
-    cluster: ClusterProcesses, old_program: list[str], tmp_path: Path
+    cluster: Cluster, old_program: list[str], tmp_path: Path
 ) -> None:
     cluster.start()
     wait_until_ready(*cluster.nodes)
@@ -75,13 +75,13 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     assert admin(["recover", "--data-dir", f"{tmp_path}/0", "--yes", "--restart-grace", "0"]) == 0
     successor = cluster.nodes[0]
     successor.start()
-    assert answer(cluster) == c.REPLY_GRANTED
+    assert try_key(cluster.nodes[cluster.leader()]) == c.REPLY_GRANTED
     successor.kill()
     # The first release can't read the table version to which a recovered node rises.
     if "cab426a" not in old_program[1]:
         successor.program = old_program
         successor.start()
-        assert answer(cluster) == c.REPLY_TIMED_OUT
+        assert try_key(cluster.nodes[cluster.leader()]) == c.REPLY_TIMED_OUT
         successor.kill()
         successor.program = successor.command()
     start_together(cluster.nodes[1:])
@@ -91,9 +91,7 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
 
 
 @pytest.mark.parametrize("old_program", ["31feb5d3", "0985f19c"], indirect=True)
-def test_a_successor_with_two_nodes_stops_a_released_node(
-    cluster: ClusterProcesses, tmp_path: Path
-) -> None:
+def test_a_successor_with_two_nodes_stops_a_released_node(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start()
     wait_until_ready(*cluster.nodes)
     for slot in range(3):

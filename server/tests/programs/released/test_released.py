@@ -7,25 +7,18 @@ import socket
 import subprocess
 import tarfile
 from collections.abc import Callable
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
-
-pytest.importorskip("grpc", reason="the admin extra is not installed")
-pytest.importorskip("ticketing", reason="the Python client is not installed")
-
 import ticketing.sync
-from ticketing_server.admin.cli.command import main as admin
-from ticketing_server.testing import (
-    START_TIMEOUT_S,
-    ClusterProcesses,
-    ServerProcess,
-    start_together,
-)
+from ticketing_server.testing import START_TIMEOUT_S, start_together
 
 from tests.patience import eventually
+from tests.programs.admin_tool import admin
+from tests.programs.marks import only_python
+from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server
 from tools.release import names as released_names
 from tools.release.fixtures import (
     BY_TICKETINGD,
@@ -59,15 +52,20 @@ def commit(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(params=["python", "native"])
 def settings(
-    request: pytest.FixtureRequest, commit: str, tmp_path_factory: pytest.TempPathFactory
+    request: pytest.FixtureRequest,
+    commit: str,
+    program: list[str],
+    tmp_path_factory: pytest.TempPathFactory,
 ) -> dict[str, Any]:
+    found = SETTINGS | access_settings(commit, tmp_path_factory.mktemp("access"))
+    if program != PYTHON:
+        if request.param == "python":
+            pytest.skip("ticketingd has only the compiled lock table")
+        del found["engine"]
+        return found
     if request.param == "native":
         pytest.importorskip("ticketing_engine", reason="the compiled lock table is not installed")
-    return (
-        SETTINGS
-        | access_settings(commit, tmp_path_factory.mktemp("access"))
-        | {"engine": request.param}
-    )
+    return found | {"engine": request.param}
 
 
 def unpack(commit: str, name: str, folder: Path, directories: int) -> None:
@@ -77,7 +75,7 @@ def unpack(commit: str, name: str, folder: Path, directories: int) -> None:
     subprocess.run(["tar", "--no-same-owner", "-xzf", archive, "-C", folder], check=True)
 
 
-def expect(commit: str, name: str, url: str, leader: Callable[[], ServerProcess]) -> None:
+def expect(commit: str, name: str, url: str, leader: Callable[[], Server]) -> None:
     """Check that the servers have every ticket and waiter, and that tokens keep increasing."""
     expected = EXPECTED[commit][name]
     with ticketing.sync.connect(
@@ -103,7 +101,7 @@ def expect(commit: str, name: str, url: str, leader: Callable[[], ServerProcess]
 
 def test_a_durable_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
     unpack(commit, "durable", tmp_path, 1)
-    with ServerProcess(data_dir=str(tmp_path), **settings) as server:
+    with Server(data_dir=str(tmp_path), **settings) as server:
         expect(commit, "durable", server.url, lambda: server)
 
 
@@ -111,18 +109,15 @@ def test_the_directories_of_a_cluster_open(
     commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
     unpack(commit, "cluster", tmp_path, 3)
-    cluster = ClusterProcesses(tmp_path, **settings)
-    try:
+    with Cluster(tmp_path, **settings) as cluster:
         cluster.start()
         expect(commit, "cluster", cluster.url, lambda: cluster.nodes[cluster.leader()])
-    finally:
-        cluster.close()
 
 
 @pytest.mark.parametrize("commit", WITH_SUCCESSION)
 def test_a_recovered_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
     unpack(commit, "recovered", tmp_path, 1)
-    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+    with Cluster(tmp_path, **settings) as cluster:
         node = cluster.nodes[0]
         node.start()
         expect(commit, "recovered", node.url, lambda: node)
@@ -133,7 +128,7 @@ def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
     commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
     unpack(commit, "paused", tmp_path, 3)
-    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+    with Cluster(tmp_path, **settings) as cluster:
         cluster.start()
         with ticketing.sync.connect(
             cluster.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
@@ -152,7 +147,7 @@ def test_stopped_nodes_stay_stopped_until_they_are_recovered(
 ) -> None:
     unpack(commit, "stopped", tmp_path, 3)
     causes = ("was copied", "was replaced", "gave way")
-    with closing(ClusterProcesses(tmp_path, **settings)) as cluster:
+    with Cluster(tmp_path, **settings) as cluster:
         for slot, node in enumerate(cluster.nodes):
             folder = tmp_path / str(slot)
             assert (folder / STOP_FILES[slot]).exists()
@@ -171,7 +166,7 @@ def test_stopped_nodes_stay_stopped_until_they_are_recovered(
 def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
     words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(tmp_path)]
     assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
-    with ServerProcess(data_dir=str(tmp_path), **settings) as server:
+    with Server(data_dir=str(tmp_path), **settings) as server:
         expect(commit, "backup", server.url, lambda: server)
 
 
@@ -191,10 +186,10 @@ def test_everything_is_still_there_after_the_rise_and_a_restart(
         assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
     else:
         unpack(commit, name, folder, 3 if name == "cluster" else 1)
-    cluster = ClusterProcesses(folder, **settings) if name == "cluster" else None
-    nodes = cluster.nodes if cluster else [ServerProcess(data_dir=str(folder), **settings)]
+    cluster = Cluster(folder, **settings) if name == "cluster" else None
+    nodes = cluster.nodes if cluster else [Server(data_dir=str(folder), **settings)]
 
-    def leader() -> ServerProcess:
+    def leader() -> Server:
         return nodes[cluster.leader() if cluster else 0]
 
     def url() -> str:
@@ -225,6 +220,7 @@ def test_everything_is_still_there_after_the_rise_and_a_restart(
         expect(commit, name, url(), leader)
 
 
+@only_python("It imports the Python server's names.")
 @pytest.mark.parametrize("commit", COMMITS)
 def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
     found = released_names.collect()
@@ -234,7 +230,7 @@ def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
 
 
 def test_max_handshakes_limits_connections_that_send_no_hello() -> None:
-    with ServerProcess(max_handshakes="2") as server, ExitStack() as stack:
+    with Server(**CONSOLE, max_handshakes="2") as server, ExitStack() as stack:
         for _ in range(5):
             silent = socket.create_connection(server.address, START_TIMEOUT_S)
             assert stack.enter_context(silent).recv(1)

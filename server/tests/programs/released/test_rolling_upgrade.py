@@ -8,30 +8,30 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-import sys
 from asyncio import to_thread
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-
-pytest.importorskip("ticketing", reason="the Python client is not installed")
-
 import ticketing
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses, make_certificates
+from ticketing_server.testing import make_certificates
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.programs.marks import only_python
+from tests.programs.servers import PYTHON, Cluster
 from tools import released
 from tools.daemon_build import daemon
 
+pytestmark = only_python("It chooses its programs itself, and ticketingd is among them.")
+
 LEASE_S = 3_600
 PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5, "0985f19c": 5}
-OLD, NATIVE, PYTHON = "released", "ticketingd", "python"
+OLD, NATIVE, REFERENCE = "released", "ticketingd", "python"
 
 
-class Nodes(ClusterProcesses):
+class Nodes(Cluster):
     """A cluster whose nodes each run the released server, ticketingd or today's Python server."""
 
     def __init__(self, folder: Path, commit: str, new: str, *, has_tls: bool) -> None:
@@ -39,8 +39,7 @@ class Nodes(ClusterProcesses):
         self.new = new
         self.old_protocol = PROTOCOL_VERSIONS[commit]
         source = f"PYTHONPATH={released.export(commit) / 'server/src'}"
-        python = [sys.executable, "-m", "ticketing_server"]
-        self._programs = {OLD: ["env", source, *python, "--engine=python"], PYTHON: python}
+        self._programs = {OLD: ["env", source, *PYTHON, "--engine=python"], REFERENCE: PYTHON}
         if new == NATIVE:
             self._programs[NATIVE] = [daemon()]
         self.tls, settings = None, {}
@@ -227,7 +226,7 @@ async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
         await move(last, NATIVE)
         await to_thread(wait_until_ready, *nodes.nodes)
         for slot in await to_thread(nodes.leader_last):
-            await move(slot, PYTHON)
+            await move(slot, REFERENCE)
 
     inspected = await first.inspect("held")
     assert ([holder.token for holder in inspected.holders], inspected.waiter_count) == (
@@ -246,7 +245,7 @@ async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
 @pytest.mark.parametrize("commit", released.COMMITS)
 @pytest.mark.parametrize(
     ("new", "has_tls"),
-    [(PYTHON, False), (NATIVE, False), (NATIVE, True)],
+    [(REFERENCE, False), (NATIVE, False), (NATIVE, True)],
     ids=["directly", "through-ticketingd", "through-ticketingd-with-tls"],
 )
 def test_a_cluster_is_upgraded_under_load_and_loses_nothing(nodes: Nodes) -> None:

@@ -1,13 +1,15 @@
-"""Tests how the settings for durable mode and cluster mode are validated."""
+"""Tests how the settings for durable mode, clusters and /status are validated."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from ticketing_server.settings.addresses import Address
 
-from tests.settings.test_settings import GOOD_SECRET, corrected, refusal_of, settings_of
+from tests.programs.settings.comparing import refusal_of, settings_of
+from tests.settings.test_settings import GOOD_SECRET, corrected
 
 THREE = "127.0.0.1:7000/127.0.0.1:8000,127.0.0.1:7001/127.0.0.1:8001,127.0.0.1:7002/[::1]:8002"
 FAR = THREE.replace("127.0.0.1:7002", "10.0.0.3:7002")
@@ -160,3 +162,46 @@ def test_durable_mode_beyond_loopback_needs_no_restart_grace(data: str) -> None:
     secret = {"TICKETING_SECRET": GOOD_SECRET}
     assert settings_of(secret, listen="0.0.0.0:5225", data_dir=data).mode == "durable"
     assert "With --data-dir, a restart" in refusal_of(secret, listen="0.0.0.0:5225")
+
+
+@pytest.mark.parametrize(
+    ("form", "encoding"),
+    [
+        ("{}\r\n", "utf-8-sig"),
+        ("{}\r\n", "utf-16"),
+        ("# for the console\n\n {} \n", "utf-8"),
+        ("default:exact {}", "utf-8"),
+    ],
+)
+def test_a_token_file_reads_like_the_clean_one(form: str, encoding: str, tmp_path: Path) -> None:
+    path = tmp_path / "token"
+    path.write_bytes(form.format(GOOD_SECRET).encode(encoding))
+    settings = settings_of(http_token_file=str(path))
+    assert replace(settings, http_token_file=None) == replace(settings_of(), http_token=GOOD_SECRET)
+
+
+@pytest.mark.parametrize(
+    ("form", "cause"),
+    [
+        ('"{}"', "line 1: the secret is in quotes"),
+        ("{} # prod", "line 1: it seems to end with a comment"),
+        ("TOKEN={}", "line 1: it looks like the assignment"),
+        ("{0}\n{0}", "line 2: the file must contain only one token"),
+    ],
+)
+def test_a_token_that_could_mean_two_is_refused(form: str, cause: str, tmp_path: Path) -> None:
+    path = tmp_path / "token"
+    path.write_text(form.format(GOOD_SECRET))
+    message = refusal_of(http_token_file=str(path))
+    assert cause in message
+    assert GOOD_SECRET not in message
+
+
+@pytest.mark.parametrize("text", ["", "short", "two words of a sentence", "x" * 1_025])
+def test_what_is_no_token(text: str, tmp_path: Path) -> None:
+    (path := tmp_path / "token").write_text(text)
+    assert "one token" in refusal_of(http_token_file=str(path))
+
+
+def test_http_beyond_loopback_without_a_token() -> None:
+    assert settings_of(http_listen="0.0.0.0:1").warnings

@@ -13,59 +13,51 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
-from ticketing_server.testing import ServerProcess, free_ports, make_certificates
+from ticketing_server.testing import make_certificates
 
 from tests.patience import WAIT_S, eventually
+from tests.programs.servers import Server, node_settings
 from tests.programs.settings.test_reloading import NEW, OLD, replace
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.slow_in_python
 
 TEAM = "the-secret-of-a-team"
 
 
 @pytest.fixture
-def node(command: list[str], tmp_path: Path) -> Iterator[ServerProcess]:
+def node(tmp_path: Path) -> Iterator[Server]:
     """The first of three nodes, with a file in `tmp_path` for each setting. It isn't started."""
-    pem, ports = make_certificates(tmp_path), free_ports(6)
+    pem = make_certificates(tmp_path)
     texts = {"secret_file": TEAM, "access_file": "default team/"}
     texts |= {"http_token_file": OLD, "cluster_secret_file": OLD, "peer_tls_ca": pem.ca.read_text()}
     texts["peer_tls_cert"] = pem.server_cert.read_text()
     texts["peer_tls_key"] = pem.server_key.read_text()
     for name, text in texts.items():
         replace(tmp_path / name, text)
-    made = ServerProcess(
-        cluster=",".join(f"127.0.0.1:{ports[at]}/127.0.0.1:{ports[at + 3]}" for at in range(3)),
-        slot="0", data_dir=str(tmp_path / "data"),
-        **{name: str(tmp_path / name) for name in texts},
-    )  # fmt: skip
-    made.program = command
-    with closing(made):
+    files = {name: str(tmp_path / name) for name in texts}
+    with closing(Server(**node_settings(tmp_path)[0], **files)) as made:
         yield made
 
 
-def await_log(node: ServerProcess, text: str) -> None:
-    eventually(lambda: text in node.log, text)
-
-
-def failing(node: ServerProcess) -> list[str]:
+def failing(node: Server) -> list[str]:
     return re.findall(r'reload_failing{file="(.*)"} 1', node.get("/metrics", WAIT_S))
 
 
-def test_the_ready_file_and_the_banner(node: ServerProcess) -> None:
+def test_the_ready_file_and_the_banner(node: Server) -> None:
     node.start()
     names = ["url", "listen", "http-listen", "peer", "slot", "mode", "pid"]
     assert [name for name, _ in node.ready] == names
     assert (node.values("slot"), node.values("mode")) == (["0"], ["cluster"])
-    await_log(node, "will serve clients as soon as a majority of the nodes is running")
+    node.logs("will serve clients as soon as a majority of the nodes is running")
     assert "mode       cluster: slot 0 of 3; data is in " in node.log
     assert "if all nodes are empty, their new cluster knows no older tickets" in node.log
     assert f"peers      {node.values('peer')[0]}\n" in node.log
 
 
-def test_the_log_line_of_the_start(node: ServerProcess) -> None:
+def test_the_log_line_of_the_start(node: Server) -> None:
     node.arguments = ["--log-format=json"]
     node.start()
-    await_log(node, '"started"')
+    node.logs('"started"')
     (started,) = (json.loads(line) for line in node.log.splitlines() if '"started"' in line)
     assert (started["mode"], started["slot"]) == ("cluster", 0)
     assert started["peers"] == node.values("peer")
@@ -83,7 +75,7 @@ def test_the_log_line_of_the_start(node: ServerProcess) -> None:
     ],
 )
 def test_a_bad_file_is_reported_until_it_is_repaired(
-    node: ServerProcess, tmp_path: Path, setting: str, text: str, label: str, what: str, cause: str
+    node: Server, tmp_path: Path, setting: str, text: str, label: str, what: str, cause: str
 ) -> None:
     node.start()
     assert failing(node) == []
@@ -98,7 +90,7 @@ def test_a_bad_file_is_reported_until_it_is_repaired(
     assert not any(secret in node.log for secret in (OLD, TEAM))
 
 
-def test_changed_files_are_used_without_a_signal(node: ServerProcess, tmp_path: Path) -> None:
+def test_changed_files_are_used_without_a_signal(node: Server, tmp_path: Path) -> None:
     def status_with(token: str) -> int:
         request = Request(f"{node.http_url}/status", headers={"Authorization": f"Bearer {token}"})
         try:
@@ -109,8 +101,7 @@ def test_changed_files_are_used_without_a_signal(node: ServerProcess, tmp_path: 
             return answer.status
 
     def peer_certificate() -> str:
-        host, _, port = node.values("peer")[0].rpartition(":")
-        return ssl.get_server_certificate((host, int(port)), timeout=WAIT_S)
+        return ssl.get_server_certificate(node.address_of("peer"), timeout=WAIT_S)
 
     node.start()
     assert (status_with(OLD), status_with(NEW)) == (200, 401)
@@ -122,7 +113,7 @@ def test_changed_files_are_used_without_a_signal(node: ServerProcess, tmp_path: 
     replace(tmp_path / "peer_tls_cert", pem.server_cert.read_text())
     replace(tmp_path / "peer_tls_key", pem.server_key.read_text())
     for line in ("what=token\n", "what=peers\n", "what=peers names=new,old\n"):
-        await_log(node, f"info reloaded {line}")
+        node.logs(f"info reloaded {line}")
     assert "the secret 'old' is shorter" in node.log
     assert (status_with(OLD), status_with(NEW)) == (401, 200)
     assert peer_certificate() in pem.server_cert.read_text()

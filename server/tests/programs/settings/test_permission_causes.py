@@ -20,9 +20,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.patience import WAIT_S, eventually
+from tests.patience import eventually
 from tests.programs.durable_servers import contents
+from tests.programs.marks import starts_none
 from tests.programs.released import test_released
+from tests.programs.servers import run
 from tests.programs.settings.test_ticketingd import SECRET
 from tests.programs.tls.test_certificate_causes import Files, check, server_of
 from tools.environments import ROOT
@@ -30,7 +32,7 @@ from tools.released import COMMITS
 
 pytestmark = pytest.mark.slow
 
-ADMIN = [sys.executable, "-m", "ticketing_server.admin"]
+TOOL = [sys.executable, "-m", "ticketing_server.admin"]
 DENIED = "can't be read: Permission denied for the user nobody"
 SEGMENT = "wal-000000000001"
 FILE_SETTINGS = {
@@ -103,20 +105,16 @@ def data(folder: Path) -> Path:
     return path
 
 
-def run(command: list[str], *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([*command, *words], capture_output=True, text=True, timeout=WAIT_S)
-
-
 def refusals(command: list[str], data: Path) -> list[str]:
     """Return the messages of --check and of a start."""
     words = ["--listen=127.0.0.1:0", "--http-listen=off", f"--data-dir={data}"]
-    done = [run(command, *words, "--check"), run(command, *words)]
+    done = [run(*words, "--check", program=command), run(*words, program=command)]
     assert [each.returncode for each in done] == [4, 4], done
     return [each.stderr for each in done]
 
 
 def grow(command: list[str], data: Path) -> subprocess.CompletedProcess[str]:
-    return run(command, "grow", f"--data-dir={data}", "--slots=3", "--slot=0")
+    return run("grow", f"--data-dir={data}", "--slots=3", "--slot=0", program=command)
 
 
 def settings_with(name: str, folder: Path) -> dict[str, str]:
@@ -133,20 +131,20 @@ def settings_with(name: str, folder: Path) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("name", FILE_SETTINGS)
-def test_an_unreadable_file(command: list[str], folder: Path, name: str) -> None:
+def test_an_unreadable_file(program: list[str], folder: Path, name: str) -> None:
     settings = settings_with(name, folder)
     cause = f"{DENIED} (the file belongs to root:root and has mode 640)"
-    with server_of(as_nobody(command), settings | {"ready-file": f"{folder}/ready"}) as server:
+    with server_of(as_nobody(program), settings | {"ready-file": f"{folder}/ready"}) as server:
         os.chmod(settings[name], 0o640)
         server.send_signal(signal.SIGHUP)
         eventually(lambda: "reload_failed" in server.log, "the reload fails")
         assert cause in server.log
-    done = check(as_nobody(command), settings)
+    done = check(as_nobody(program), settings)
     assert done.returncode == 2
     assert f": --{name}: '{settings[name]}' {cause}" in done.stderr.replace('"', "'")
 
 
-def test_a_directory_on_the_way_is_named(command: list[str], folder: Path) -> None:
+def test_a_directory_on_the_way_is_named(program: list[str], folder: Path) -> None:
     (closed := folder / "closed").mkdir(0o700)
     (closed / "inner").mkdir()
     (closed / "inner/secret").write_text(SECRET)
@@ -157,17 +155,18 @@ def test_a_directory_on_the_way_is_named(command: list[str], folder: Path) -> No
         ("secret-file", folder / "link"),
         ("data-dir", closed / "inner"),
     ):
-        done = check(as_nobody(command), {name: str(path)})
+        done = check(as_nobody(program), {name: str(path)})
         assert (done.returncode, cause in done.stderr) == (2, True), done.stderr
 
 
-def test_an_unreadable_authority_is_named_on_renewal(command: list[str], folder: Path) -> None:
+def test_an_unreadable_authority_is_named_on_renewal(program: list[str], folder: Path) -> None:
     words = ["certificates", str(folder), "--host=a"]
-    assert run(command, *words).returncode == 0
-    done = run(as_nobody(command), *words, "--renew")
+    assert run(*words, program=program).returncode == 0
+    done = run(*words, "--renew", program=as_nobody(program))
     assert (done.returncode, f"ca.key' {DENIED}" in done.stderr.replace('"', "'")) == (2, True)
 
 
+@starts_none
 @pytest.mark.parametrize("flag", ["secret-file", "tls-ca", "tls-key", "snapshot"])
 def test_the_admin_command_names_an_unreadable_file(folder: Path, flag: str) -> None:
     files = Files(folder)
@@ -179,7 +178,7 @@ def test_the_admin_command_names_an_unreadable_file(folder: Path, flag: str) -> 
         words[:0] = [f"--tls-cert={files.cert}", f"--tls-ca={files.ca}"]
     if flag == "snapshot":
         words = ["restore", f"--snapshot={files.key}", f"--data-dir={folder}/data"]
-    done = run(as_nobody(ADMIN), *words)
+    done = run(*words, program=as_nobody(TOOL))
     assert done.returncode == 2
     assert f": --{flag}: '{files.key}' {DENIED}" in done.stderr
 
@@ -188,48 +187,48 @@ def test_the_admin_command_names_an_unreadable_file(folder: Path, flag: str) -> 
     ("name", "mode"), [("lock", 0o600), ("identity", 0o600), (SEGMENT, 0o600), (SEGMENT, 0o644)]
 )
 def test_a_file_of_root_in_the_directory(
-    command: list[str], data: Path, name: str, mode: int
+    program: list[str], data: Path, name: str, mode: int
 ) -> None:
     os.chown(data / name, 0, 0)
     (data / name).chmod(mode)
-    offline = grow(as_nobody(ADMIN), data)
+    offline = grow(as_nobody(TOOL), data)
     assert offline.returncode == 5
-    for text in (offline.stderr, *refusals(as_nobody(command), data)):
+    for text in (offline.stderr, *refusals(as_nobody(program), data)):
         assert f"the user nobody (the file {data / name} belongs to root:root" in text
     (advice,) = re.findall("as root, run: (.*)", text)
     subprocess.run(shlex.split(advice), check=True)
-    assert check(as_nobody(command), {"data-dir": str(data)}).returncode == 0
+    assert check(as_nobody(program), {"data-dir": str(data)}).returncode == 0
 
 
-def test_a_directory_of_root(command: list[str], data: Path) -> None:
+def test_a_directory_of_root(program: list[str], data: Path) -> None:
     os.chown(data, 0, 0)
     data.chmod(0o700)
-    for text in refusals(as_nobody(command), data):
+    for text in refusals(as_nobody(program), data):
         assert f"nobody (the directory {data} belongs to root:root and has mode 700)" in text
 
 
 @pytest.mark.parametrize("has_lock", [True, False])
-def test_a_read_only_mount(command: list[str], folder: Path, data: Path, has_lock: bool) -> None:
+def test_a_read_only_mount(program: list[str], folder: Path, data: Path, has_lock: bool) -> None:
     if not has_lock:
         (data / "lock").unlink()
     before = contents(folder)
-    offline = grow(on_read_only(folder, ADMIN), data)
+    offline = grow(on_read_only(folder, TOOL), data)
     assert offline.returncode == 5
-    for text in (offline.stderr, *refusals(on_read_only(folder, command), data)):
+    for text in (offline.stderr, *refusals(on_read_only(folder, program), data)):
         assert f"{folder} is mounted read-only" in text
         assert "owner" not in text
     assert contents(folder) == before
 
 
 @pytest.mark.parametrize("name", ["missing", "."])
-def test_a_new_directory(command: list[str], folder: Path, name: str) -> None:
+def test_a_new_directory(program: list[str], folder: Path, name: str) -> None:
     (parent := folder / "parent").mkdir()
     parent.chmod(0o755)
     for prefixed, cause in (
-        (on_read_only(parent, command), f"{parent} is mounted read-only"),
-        (as_nobody(command), f"nobody (the directory {parent} belongs to root:root"),
+        (on_read_only(parent, program), f"{parent} is mounted read-only"),
+        (as_nobody(program), f"nobody (the directory {parent} belongs to root:root"),
     ):
-        done = run(prefixed, "--listen=127.0.0.1:0", f"--data-dir={parent / name}")
+        done = run("--listen=127.0.0.1:0", f"--data-dir={parent / name}", program=prefixed)
         assert (done.returncode, cause in done.stderr) == (4, True), done.stderr
         # An image is checked without its volume.
         done = check(prefixed, {"data-dir": str(parent / name)})

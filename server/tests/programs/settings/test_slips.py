@@ -6,30 +6,26 @@ import signal
 import subprocess
 import textwrap
 from collections.abc import Callable
-from contextlib import closing
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
 from cryptography import x509
 from ticketing_server.authority import new_authority
-from ticketing_server.driver.environment import clean_environment
-from ticketing_server.testing import ServerProcess, make_certificates
+from ticketing_server.testing import make_certificates
 
-from tests.programs.settings.test_ticketingd import SECRET, WAIT_S, eventually
+from tests.patience import eventually
+from tests.programs import servers
+from tests.programs.servers import Server
+from tests.programs.settings.test_ticketingd import SECRET
 from tests.programs.tls.certificate_maker import certificates_of
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.slow_in_python
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 CHECK = ("--check", "--listen=127.0.0.1:0")
 REVOCATION_LIST = "contains a revocation list, which the server ignores"
-
-
-@pytest.fixture(params=["reference", "ticketingd"])
-def command(request: pytest.FixtureRequest) -> list[str]:
-    is_reference = request.param == "reference"
-    return ServerProcess.command() if is_reference else [request.getfixturevalue("program")]
 
 
 @pytest.fixture
@@ -38,15 +34,8 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def run(command: list[str], tmp_path: Path, home: Path) -> Run:
-    def run(*words: str, **variables: str) -> subprocess.CompletedProcess[str]:
-        env = clean_environment() | {"HOME": str(home)} | variables
-        return subprocess.run(
-            [*command, *words], env=env, cwd=tmp_path, capture_output=True, text=True,
-            timeout=WAIT_S,
-        )  # fmt: skip
-
-    return run
+def run(tmp_path: Path, home: Path) -> Run:
+    return partial(servers.run, cwd=tmp_path, HOME=str(home))
 
 
 @pytest.mark.parametrize(
@@ -94,7 +83,7 @@ def test_a_byte_order_mark_is_ignored_except_in_a_secret(run: Run) -> None:
     assert run("certificates", "new", "--host=\ufeffa.example").returncode == 0
 
 
-def test_a_revocation_list_gets_a_warning(run: Run, command: list[str], tmp_path: Path) -> None:
+def test_a_revocation_list_gets_a_warning(run: Run, tmp_path: Path) -> None:
     made = make_certificates(tmp_path)
     files = {"tls_cert": made.server_cert, "tls_key": made.server_key, "tls_client_ca": made.ca}
     flags = [f"--{name.replace('_', '-')}={path}" for name, path in files.items()]
@@ -104,12 +93,10 @@ def test_a_revocation_list_gets_a_warning(run: Run, command: list[str], tmp_path
     assert checked.returncode == 0
     assert REVOCATION_LIST in checked.stderr
     assert "--tls-client-ca" in checked.stderr
-    with closing(ServerProcess(**{name: str(path) for name, path in files.items()})) as server:
-        server.program = command
-        server.start()
-        eventually(lambda: REVOCATION_LIST in server.log)
+    with Server(**{name: str(path) for name, path in files.items()}) as server:
+        server.logs(REVOCATION_LIST)
         server.send_signal(signal.SIGHUP)
-        eventually(lambda: server.log.count(REVOCATION_LIST) == 2)
+        eventually(lambda: server.log.count(REVOCATION_LIST) == 2, "the reload warns too")
 
 
 @pytest.mark.parametrize(("days", "warning"), [(3, "expires on"), (-3, "expired on"), (800, "")])

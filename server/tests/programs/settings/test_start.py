@@ -1,38 +1,34 @@
-"""Black-box CLI tests for exit codes, signals, the ready file, the banner and reloads."""
+"""Tests exit codes, signals, the ready file, the banner and reloads."""
 
 from __future__ import annotations
 
-import asyncio
-import gc
 import json
 import os
 import re
-import resource
 import select
+import shlex
 import shutil
 import signal
 import socket
 import ssl
 import subprocess
 import sys
+from contextlib import closing
 from importlib.util import find_spec
 from pathlib import Path
-from typing import NamedTuple, Protocol
 from urllib.request import urlopen
 
 import pytest
-import uvloop
 from ticketing_server import __version__
-from ticketing_server.cli import main
-from ticketing_server.driver import process as service
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_server.settings.table import SETTINGS
-from ticketing_server.testing import STOP_TIMEOUT_S, Certificates, ServerProcess, make_certificates
+from ticketing_server.testing import STOP_TIMEOUT_S, Certificates, ServerBroken, make_certificates
 
 from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
+from tests.programs.marks import only_python
+from tests.programs.servers import CONSOLE, PYTHON, Server, program_name, run
 
 SECRET = "0123456789abcdef0123456789abcdef"
 CONSOLE_SCRIPT = (
@@ -42,46 +38,12 @@ CONSOLE_SCRIPT = (
 )
 
 
-class Done(NamedTuple):
-    """The exit code and output of a finished command."""
-
-    returncode: int
-    stdout: str
-    stderr: str
-
-
-class Command(Protocol):
-    """Runs the command to completion with the given arguments and environment."""
-
-    def __call__(self, *arguments: str, env: dict[str, str] | None = None) -> Done:
-        """Run the command and return its result."""
-
-
-@pytest.fixture
-def command(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
-    """Run the command in-process, to avoid the cost of starting a Python interpreter."""
-
-    def run(*arguments: str, env: dict[str, str] | None = None) -> Done:
-        with monkeypatch.context() as patch:
-            for name in [name for name in os.environ if name.startswith("TICKETING_")]:
-                patch.delenv(name)
-            for name, value in (env or {}).items():
-                patch.setenv(name, value)
-            capsys.readouterr()
-            try:
-                code = main(list(arguments))
-            except SystemExit as ended:
-                code = int(ended.code or 0)
-            return Done(code, *capsys.readouterr())
-
-    return run
-
-
 class TestExitCodes:
-    @pytest.mark.parametrize("program", [["-m", "ticketing_server"], ["-c", CONSOLE_SCRIPT]])
-    def test_arrive_at_the_shell(self, program: list[str]) -> None:
+    @only_python("test_ticketingd.py has ticketingd's words.")
+    @pytest.mark.parametrize("words", [["-m", "ticketing_server"], ["-c", CONSOLE_SCRIPT]])
+    def test_arrive_at_the_shell(self, words: list[str]) -> None:
         done = subprocess.run(
-            [sys.executable, *program, "--keepalive", "5"],
+            [sys.executable, *words, "--keepalive", "5"],
             capture_output=True,
             text=True,
             timeout=WAIT_S,
@@ -90,15 +52,17 @@ class TestExitCodes:
         assert done.returncode == 2
         assert done.stderr.startswith("ticketing-server: --keepalive must be ")
 
-    def test_2_for_a_wrong_value_in_one_line_and_a_command(self, command: Command) -> None:
-        done = command("--keepalive", "5")
+    @only_python("test_ticketingd.py has ticketingd's words.")
+    def test_2_for_a_wrong_value_in_one_line_and_a_command(self) -> None:
+        done = run("--keepalive", "5")
         assert done.returncode == 2
         assert done.stderr == (
             "ticketing-server: --keepalive must be a duration in whole seconds, from 1s to 1h"
             " (got '5')\n  try: ticketing-server --keepalive 5s\n"
         )
 
-    def test_2_for_an_unknown_or_abbreviated_flag(self, command: Command) -> None:
+    @only_python("test_ticketingd.py has ticketingd's words.")
+    def test_2_for_an_unknown_or_abbreviated_flag(self) -> None:
         for words, said in [
             (("--no-such", "5s"), "'--no-such' is not a flag\n"),
             (("--keep-alive", "5s"), "'--keep-alive' is not a flag; did you mean --keepalive?"),
@@ -106,73 +70,79 @@ class TestExitCodes:
             (("start",), "'start' is not a flag\n"),
             (("--keepalive",), "argument --keepalive: expected one argument"),
         ]:
-            done = command(*words)
+            done = run(*words)
             assert done.returncode == 2
             assert done.stderr.startswith(f"ticketing-server: {said}")
             assert done.stderr.endswith("  try: ticketing-server --help\n")
 
-    def test_2_for_tls_files_that_can_t_be_used(self, command: Command) -> None:
-        done = command("--tls-cert", "/no/cert.pem", "--tls-key", "/no/key.pem")
+    def test_2_for_tls_files_that_can_t_be_used(self) -> None:
+        done = run("--tls-cert", "/no/cert.pem", "--tls-key", "/no/key.pem")
         assert done.returncode == 2
-        assert "--tls-cert: '/no/cert.pem' can't be read: No such file or directory" in done.stderr
+        assert (
+            "--tls-cert: '/no/cert.pem' can't be read: No such file or directory"
+            in done.stderr.replace('"', "'")
+        )
         assert "Traceback" not in done.stderr
 
-    def test_2_for_a_ready_file_that_can_t_be_written(
-        self, command: Command, tmp_path: Path
-    ) -> None:
+    def test_2_for_a_ready_file_that_can_t_be_written(self, tmp_path: Path) -> None:
         socket_path, folder = tmp_path / "socket", tmp_path / "folder"
         folder.mkdir()
-        done = command("--listen", f"unix:{socket_path}", "--http-listen", "off",
+        done = run("--listen", f"unix:{socket_path}", "--http-listen", "off",
                        "--ready-file", str(folder))  # fmt: skip
         assert done.returncode == 2
-        assert f"--ready-file must be a file, not a directory (got '{folder}')" in done.stderr
+        assert (
+            f"--ready-file must be a file, not a directory (got '{folder}')"
+            in done.stderr.replace('"', "'")
+        )
         assert "is ready" not in done.stderr
         assert list(tmp_path.iterdir()) == [folder]
 
     @pytest.mark.parametrize("flag", ["--listen", "--listen-v3", "--http-listen"])
-    def test_3_where_somebody_listens_already(self, command: Command, flag: str) -> None:
+    def test_3_where_somebody_listens_already(self, flag: str) -> None:
+        if flag == "--listen-v3" and Server.command() != PYTHON:
+            pytest.skip("ticketingd doesn't speak version 3")
         with socket.create_server(("127.0.0.1", 0)) as taken:
             address = f"127.0.0.1:{taken.getsockname()[1]}"
             flags = {"--listen": "127.0.0.1:0", "--http-listen": "off", flag: address}
             arguments = [part for pair in flags.items() for part in pair]
             for extra in ((), ("--check",)):
-                done = command(*arguments, *extra)
+                done = run(*arguments, *extra)
                 assert done.returncode == 3
                 said, advice = done.stderr.splitlines()
-                assert said == f"ticketing-server: {flag} {address}: Address already in use"
+                assert said.startswith(
+                    f"{program_name()}: {flag} {address}: Address already in use"
+                )
                 assert f"{flag} 127.0.0.1:0" in advice
 
-    def test_no_port_is_advised_where_a_path_is_taken(
-        self, command: Command, tmp_path: Path
-    ) -> None:
+    def test_no_port_is_advised_where_a_path_is_taken(self, tmp_path: Path) -> None:
         path = tmp_path / "file"
         path.write_text("not a socket")
-        done = command("--listen", f"unix:{path}", "--http-listen", "off", "--check")
+        done = run("--listen", f"unix:{path}", "--http-listen", "off", "--check")
         assert done.returncode == 3
-        assert done.stderr == f"ticketing-server: --listen unix:{path}: Address already in use\n"
+        (said,) = done.stderr.splitlines()
+        assert said.startswith(f"{program_name()}: --listen unix:{path}: Address already in use")
 
-    def test_3_for_a_name_that_does_not_resolve(self, command: Command) -> None:
-        done = command(
+    def test_3_for_a_name_that_does_not_resolve(self) -> None:
+        done = run(
             "--listen", "no-such-host.invalid:0", "--restart-grace", "0",
-            env={"TICKETING_SECRET": SECRET},
+            TICKETING_SECRET=SECRET,
         )  # fmt: skip
         assert done.returncode == 3
         assert "--listen no-such-host.invalid:0: " in done.stderr
 
     def test_0_after_a_drain(self) -> None:
-        with ServerProcess() as server, PlainClient(server.address) as client:
-            assert server.process is not None
-            server.process.send_signal(signal.SIGTERM)
+        with Server() as server, PlainClient(server.address) as client:
+            server.send_signal(signal.SIGTERM)
             assert client.read_frame() == (c.REPLY_LEADER, b"")
             assert client.read_frame() == (0, b"")
             client.close()
-            assert server.process.wait(STOP_TIMEOUT_S) == 0
+            assert server.wait() == 0
             assert server.log.endswith(" info stopped\n")
 
     def test_0_without_standard_streams(self, tmp_path: Path) -> None:
         """If a daemon's standard streams are closed, no socket may reuse their descriptors."""
         ready = tmp_path / "ready"
-        script = f"exec {sys.executable} -m ticketing_server --listen 127.0.0.1:0"
+        script = f"exec {shlex.join(Server.command())} --listen 127.0.0.1:0"
         process = subprocess.Popen(["sh", "-c", f"{script} --ready-file {ready} <&- >&- 2>&-"])
         try:
             eventually(ready.exists, "the server was to start")
@@ -183,14 +153,13 @@ class TestExitCodes:
         assert process.wait(STOP_TIMEOUT_S) == 0
 
     def test_sigint_drains_too(self) -> None:
-        with ServerProcess() as server:
-            assert server.process is not None
-            server.process.send_signal(signal.SIGINT)
-            assert server.process.wait(STOP_TIMEOUT_S) == 0
+        with Server() as server:
+            server.send_signal(signal.SIGINT)
+            assert server.wait() == 0
 
     @pytest.mark.slow
     def test_a_second_signal_ends_at_once(self) -> None:
-        with ServerProcess() as server, PlainClient(server.address) as client:
+        with Server() as server, PlainClient(server.address) as client:
             # Delay the graceful shutdown by sending requests and never reading the replies.
             client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
             client.socket.setblocking(False)
@@ -199,36 +168,32 @@ class TestExitCodes:
             while select.select([], [client.socket], [], 2.0)[1]:
                 rest = rest or pings
                 rest = rest[client.socket.send(rest) :]
-            assert server.process is not None
-            server.process.send_signal(signal.SIGTERM)
+            server.send_signal(signal.SIGTERM)
             eventually(lambda: " info draining" in server.log, "a drain was to begin")
-            server.process.send_signal(signal.SIGTERM)
-            assert server.process.wait(STOP_TIMEOUT_S) == -signal.SIGTERM
+            server.send_signal(signal.SIGTERM)
+            assert server.wait() == -signal.SIGTERM
             assert "stopped" not in server.log
 
 
 class TestSubcommands:
-    def test_secret(self, command: Command) -> None:
-        first, second = command("secret"), command("secret")
+    def test_secret(self) -> None:
+        first, second = run("secret"), run("secret")
         assert first.returncode == second.returncode == 0
-        assert len(first.stdout.strip()) == 43
+        assert len(first.stdout.strip()) >= 43
         assert first.stdout != second.stdout
-        started = command("--check", "--listen", "127.0.0.1:0", env={
-            "TICKETING_SECRET": first.stdout.strip()
-        })  # fmt: skip
+        started = run("--check", "--listen", "127.0.0.1:0", TICKETING_SECRET=first.stdout.strip())
         assert started.returncode == 0
 
-    def test_check_says_that_it_would_start_and_leaves_nothing(
-        self, command: Command, tmp_path: Path
-    ) -> None:
+    def test_check_says_that_it_would_start_and_leaves_nothing(self, tmp_path: Path) -> None:
         path = tmp_path / "socket"
-        done = command("--check", "--listen", f"unix:{path}", "--http-listen", "off")
-        assert (done.returncode, done.stdout) == (0, "ticketing-server would start\n")
+        done = run("--check", "--listen", f"unix:{path}", "--http-listen", "off")
+        assert (done.returncode, done.stdout) == (0, f"{program_name()} would start\n")
         assert not path.exists()
 
-    def test_print_settings_shows_every_setting_and_no_secret(self, command: Command) -> None:
+    @only_python("test_ticketingd.py has ticketingd's words.")
+    def test_print_settings_shows_every_setting_and_no_secret(self) -> None:
         env = {"TICKETING_SECRET": SECRET, "TICKETING_MAX_LEASE": "1h"}
-        done = command("--print-settings", "--keepalive", "7s", env=env)
+        done = run("--print-settings", "--keepalive", "7s", **env)
         assert done.returncode == 0
         rows = {line.split()[0]: line.split()[1:] for line in done.stdout.splitlines()}
         assert set(rows) == {setting.name for setting in SETTINGS} | {"secrets"}
@@ -238,16 +203,17 @@ class TestSubcommands:
         assert rows["secrets"] == ["default", "env"]
         assert SECRET not in done.stdout
 
-    def test_version_and_help(self, command: Command) -> None:
-        assert command("--version").stdout.strip() == __version__
-        text = command("--help").stdout
+    @only_python("test_ticketingd.py has ticketingd's words.")
+    def test_version_and_help(self) -> None:
+        assert run("--version").stdout.strip() == __version__
+        text = run("--help").stdout
         for setting in SETTINGS:
             assert setting.flag in text
 
 
 class TestStart:
     def test_the_banner_says_what_one_wants_to_know(self) -> None:
-        with ServerProcess(listen="127.0.0.1:0", restart_grace="2m") as server:
+        with Server(**CONSOLE, restart_grace="2m") as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             log = server.log
             assert server.url in log
@@ -255,11 +221,13 @@ class TestStart:
             assert "a restart forgets tickets and queues; grants nothing for the first 2m" in log
             assert "none: every program on this machine" in log
 
+    @only_python("ticketingd doesn't speak version 3.")
     def test_it_prints_the_fingerprint_that_clients_of_version_3_need(self) -> None:
-        with ServerProcess(listen_v3="127.0.0.1:0") as server:
+        with Server(listen_v3="127.0.0.1:0") as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             assert f"fingerprint {FINGERPRINT_STANDALONE.hex()}\n" in server.log
 
+    @only_python("ticketingd comes without the client.")
     @pytest.mark.skipif(find_spec("ticketing") is None, reason="the Python client is not installed")
     @pytest.mark.parametrize("secret_line", ["", SECRET, f"named {SECRET}"])
     def test_the_line_to_paste_takes_a_lock(self, secret_line: str, tmp_path: Path) -> None:
@@ -267,7 +235,7 @@ class TestStart:
         if secret_line:
             (tmp_path / "a secret").write_text(f"{secret_line}\nold {SECRET[::-1]}\n")
             settings["secret_file"] = str(tmp_path / "a secret")
-        with ServerProcess(**settings) as server:
+        with Server(**settings) as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             (line,) = re.findall(r"^  try it +(.*)$", server.log, re.MULTILINE)
             done = subprocess.run(
@@ -283,7 +251,7 @@ class TestStart:
             assert done.stderr == ""
 
     def test_json_logs_are_json_throughout(self) -> None:
-        with ServerProcess(SECRET, log_format="json") as server:
+        with Server(SECRET, log_format="json") as server:
             eventually(lambda: server.log.endswith("\n"), "a line was to be written")
             (line,) = server.log.splitlines()
             started = json.loads(line)
@@ -294,12 +262,9 @@ class TestStart:
 
     def test_several_addresses_and_the_ready_file(self, tmp_path: Path) -> None:
         unix, ready = tmp_path / "socket", tmp_path / "ready"
-        with ServerProcess(
-            listen=f"127.0.0.1:0,[::1]:0,unix:{unix}", ready_file=str(ready)
-        ) as server:
+        with Server(listen=f"127.0.0.1:0,[::1]:0,unix:{unix}", ready_file=str(ready)) as server:
             assert len(server.values("listen")) == 3
-            assert server.process is not None
-            assert server.values("pid") == [str(server.process.pid)]
+            assert server.values("pid") == [str(server.pid)]
             for where in (server.address, str(unix)):
                 with PlainClient(where) as client:
                     client.ping()
@@ -310,9 +275,10 @@ class TestStart:
         assert not ready.exists()
         assert not unix.exists()
 
+    @only_python("ticketingd has one event loop.")
     @pytest.mark.parametrize("loop", ["asyncio", "auto"])
     def test_probes_on_each_loop(self, loop: str) -> None:
-        with ServerProcess(loop=loop) as server:
+        with Server(loop=loop) as server:
             for path in ("/healthz", "/readyz", "/status", "/metrics", "/"):
                 with urlopen(server.http_url + path, timeout=WAIT_S) as answer:
                     assert answer.status == 200
@@ -322,14 +288,13 @@ class TestStart:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.bind(str(path))
             manager.settimeout(STOP_TIMEOUT_S)
-            with ServerProcess(env={"NOTIFY_SOCKET": str(path)}) as server:
-                assert manager.recv(100) == b"READY=1"
-                assert server.process is not None
-                server.process.send_signal(signal.SIGHUP)
+            with Server(env={"NOTIFY_SOCKET": str(path)}) as server:
+                assert manager.recv(100).startswith(b"READY=1")
+                server.send_signal(signal.SIGHUP)
                 assert manager.recv(100).startswith(b"RELOADING=1\nMONOTONIC_USEC=")
-                assert manager.recv(100) == b"READY=1"
-                server.process.send_signal(signal.SIGTERM)
-                assert manager.recv(100) == b"STOPPING=1"
+                assert manager.recv(100).startswith(b"READY=1")
+                server.send_signal(signal.SIGTERM)
+                assert manager.recv(100).startswith(b"STOPPING=1")
 
 
 class TestReload:
@@ -338,28 +303,26 @@ class TestReload:
     ) -> None:
         path = tmp_path / "secrets"
         path.write_text(f"old {SECRET}\n")
-        with ServerProcess(secret_file=str(path)) as server:
-            process = server.process
-            assert process is not None
+        with Server(secret_file=str(path)) as server:
             kept = PlainClient(server.address, SECRET)
             path.write_text(f"new {SECRET[::-1]}\nold {SECRET}\n")
-            process.send_signal(signal.SIGHUP)
+            server.send_signal(signal.SIGHUP)
             eventually(lambda: "names=new,old" in server.log, "a reload was to be logged")
             for secret in (SECRET, SECRET[::-1]):
                 PlainClient(server.address, secret, client_id=2).close()
             path.write_text(f"short:exact hunter2\nold {SECRET}\n")
-            process.send_signal(signal.SIGHUP)
+            server.send_signal(signal.SIGHUP)
             eventually(lambda: "names=short,old" in server.log, "the next one")
             assert "the secret 'short' is shorter than 16 bytes" in server.log
             assert "hunter2" not in server.log
             path.write_text("not/a/name hidden-hidden\n")
-            process.send_signal(signal.SIGHUP)
+            server.send_signal(signal.SIGHUP)
             eventually(lambda: "reload_failed what=secrets" in server.log, "and its failure")
             assert "hidden" not in server.log
             PlainClient(server.address, SECRET, client_id=2).close()
             kept.ping()
             path.write_text(f"new {SECRET[::-1]}\n")
-            process.send_signal(signal.SIGHUP)
+            server.send_signal(signal.SIGHUP)
             eventually(lambda: "names=new\n" in server.log, "and the next one")
             with PlainClient(server.address, hello=False) as refused:
                 assert refused.say_hello(SECRET, "test", 3)[0] == c.REPLY_ERROR
@@ -381,13 +344,13 @@ class TestReload:
             context.load_cert_chain(made.client_cert, made.client_key)
             try:
                 PlainClient(server.address, tls=context, client_id=2).close()
-            except (ssl.SSLError, ConnectionError, AssertionError):
+            except (ssl.SSLError, ConnectionError):
                 return False
             return True
 
         first, second = sets
         install(first)
-        with ServerProcess(tls_cert=str(cert), tls_key=str(key), tls_client_ca=str(ca)) as server:
+        with Server(tls_cert=str(cert), tls_key=str(key), tls_client_ca=str(ca)) as server:
             assert server.url.startswith("ticketings://")
             context = ssl.create_default_context(cafile=first.ca)
             context.load_cert_chain(first.client_cert, first.client_key)
@@ -399,11 +362,10 @@ class TestReload:
             kept.ping()
             kept.close()
             install(first)
-            assert server.process is not None
-            server.process.send_signal(signal.SIGHUP)
+            server.send_signal(signal.SIGHUP)
             eventually(lambda: accepted(first), "and those of before, on a signal")
             key.write_text("broken")
-            server.process.send_signal(signal.SIGHUP)
+            server.send_signal(signal.SIGHUP)
             eventually(lambda: "reload_failed what=tls" in server.log, "a failure is logged")
             assert accepted(first)
 
@@ -413,53 +375,24 @@ def _made(folder: Path) -> Path:
     return folder
 
 
-class TestFileLimit:
-    def test_is_raised_as_far_as_the_system_lets_it(self) -> None:
-        script = (
-            "import resource; from ticketing_server.driver import process as service;"
-            " from ticketing_server.protocol.limits import Limits;"
-            " resource.setrlimit(resource.RLIMIT_NOFILE, (64, resource.getrlimit(7)[1]));"
-            " text = service.raise_file_limit(Limits(connections=100));"
-            " print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], text)"
-        )
-        assert resource.RLIMIT_NOFILE == 7
-        done = subprocess.run(
-            [sys.executable, "-c", script],
-            capture_output=True,
-            text=True,
-            timeout=WAIT_S,
-            check=True,
-        )
-        needed = service.files_needed(Limits(connections=100))
-        assert done.stdout == f"{needed} \n"
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace needs root")
+def test_localhost_needs_no_ipv6(program: list[str], tmp_path: Path) -> None:
+    """The machine has IPv6 turned off, but its hosts file still lists ::1."""
+    hosts = tmp_path / "hosts"
+    hosts.write_text("::1 localhost\n127.0.0.1 localhost\n")
+    script = (
+        f"mount --bind {shlex.quote(str(hosts))} /etc/hosts && ip link set lo up"
+        ' && ip -6 address flush dev lo && exec "$@"'
+    )
+    more = {"admin_listen": "localhost:5229"} if program == PYTHON else {}
 
-    def test_says_so_where_it_can_t_be(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        def refuse(which: int, limits: tuple[int, int]) -> None:
-            if max(limits) > 1_024:
-                raise ValueError("not allowed")
+    def server_at(listen: str) -> closing[Server]:
+        server = Server(listen=listen, http_listen="localhost:5228", **more)
+        server.program = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", *program]
+        return closing(server)
 
-        monkeypatch.setattr(resource, "getrlimit", lambda which: (256, 1_024))
-        monkeypatch.setattr(resource, "setrlimit", refuse)
-        text = service.raise_file_limit(Limits(connections=5_000))
-        assert text.startswith("--max-connections 5000 needs at least 5256 open files ")
-        assert "the system allows only 1024: raise LimitNOFILE" in text
-
-
-def test_what_a_full_collection_finds_alive_is_not_looked_at_again() -> None:
-    try:
-        service.freeze_what_stays("stop", {"generation": 1})
-        service.freeze_what_stays("start", {"generation": 2})
-        assert gc.get_freeze_count() == 0
-        service.freeze_what_stays("stop", {"generation": 2})
-        assert gc.get_freeze_count() > 1_000
-    finally:
-        gc.unfreeze()
-
-
-def test_only_a_loop_that_leaves_no_cycles_is_trusted_with_that() -> None:
-    for make, trusted in ((asyncio.new_event_loop, False), (uvloop.new_event_loop, True)):
-        loop = make()
-        try:
-            assert service.leaves_no_cycles(loop) is trusted
-        finally:
-            loop.close()
+    with server_at("localhost:5225") as server:
+        server.start()
+        assert server.values("listen") == ["127.0.0.1:5225"]
+    with server_at("[::1]:5225") as server, pytest.raises(ServerBroken, match="assign requested"):
+        server.start()

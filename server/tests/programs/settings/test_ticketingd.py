@@ -6,15 +6,10 @@ The conformance harness tests the protocol. The variable TICKETINGD names a buil
 from __future__ import annotations
 
 import json
-import os
 import re
-import shlex
-import signal
 import socket
-import subprocess
-import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.error import HTTPError
 
@@ -22,19 +17,20 @@ import pytest
 import ticketing.sync
 from cryptography import x509
 from prometheus_client.parser import text_string_to_metric_families
-from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings.table import SETTINGS, Setting
-from ticketing_server.testing import ServerBroken, ServerProcess, free_ports, make_certificates
+from ticketing_server.testing import free_ports, make_certificates
 
+from tests.programs.marks import only_ticketingd
+from tests.programs.servers import PYTHON, Server, run
 from tools.environments import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    only_ticketingd("They compare its command with the reference's settings, metrics and log."),
+]
 
 IMAGE = ROOT / "deploy" / "Dockerfile.ticketingd"
 SECRET = "what-the-clients-of-a-test-know"
-WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
-Run = Callable[..., subprocess.CompletedProcess[str]]
-Start = Callable[..., ServerProcess]
+Start = Callable[..., Server]
 NODE = {
     "TICKETING_CLUSTER": ",".join(f"n{slot}:1/n{slot}:2" for slot in range(5)),
     "TICKETING_SLOT": "0",
@@ -46,34 +42,16 @@ NEEDS = dict.fromkeys(("failover-grace", "cluster", "slot", "peer-listen", "adve
 
 
 @pytest.fixture
-def run(program: str, tmp_path: Path) -> Run:
-    def run(*words: str, **variables: str) -> subprocess.CompletedProcess[str]:
-        env, command = clean_environment() | variables, [program, *words]
-        return subprocess.run(
-            command, env=env, cwd=tmp_path, capture_output=True, text=True, timeout=WAIT_S
-        )
+def start(program: list[str], stack: ExitStack) -> Start:
+    def start(before: tuple[str, ...] = (), **settings: str) -> Server:
+        return stack.enter_context(Server(program=[*before, *program], **settings))
 
-    return run
+    return start
 
 
-@pytest.fixture
-def start(program: str) -> Iterator[Start]:
-    with ExitStack() as stack:
-
-        def start(before: tuple[str, ...] = (), **settings: str) -> ServerProcess:
-            server = stack.enter_context(closing(ServerProcess(**settings)))
-            server.program = [*before, program]
-            server.start()
-            return server
-
-        yield start
-
-
-def eventually(holds: Callable[[], object]) -> None:
-    give_up_s = time.monotonic() + WAIT_S
-    while not holds():
-        assert time.monotonic() < give_up_s
-        time.sleep(0.05)
+@pytest.fixture(autouse=True)
+def _in_a_new_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
 
 
 def lock_once(url: str, **options: object) -> None:
@@ -81,7 +59,7 @@ def lock_once(url: str, **options: object) -> None:
         assert ticket.token > 0
 
 
-def samples(server: ServerProcess) -> dict[tuple[str, ...], float]:
+def samples(server: Server) -> dict[tuple[str, ...], float]:
     return {
         (sample.name, family.type, *sorted(map("=".join, sample.labels.items()))): sample.value
         for family in text_string_to_metric_families(server.get("/metrics"))
@@ -90,7 +68,7 @@ def samples(server: ServerProcess) -> dict[tuple[str, ...], float]:
 
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
-def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
+def test_a_setting_is_supported_or_refused(setting: Setting) -> None:
     rows = [line.split() for line in run("--print-settings").stdout.splitlines()]
     defaults = {name: value for name, value, _ in rows}
     if setting.name not in defaults:
@@ -144,14 +122,14 @@ def test_a_setting_is_supported_or_refused(run: Run, setting: Setting) -> None:
         ("--ready-file=absent/ready", {}, "a directory that exists"),
     ],
 )
-def test_wrong_settings(run: Run, words: str, variables: dict[str, str], cause: str) -> None:
+def test_wrong_settings(words: str, variables: dict[str, str], cause: str) -> None:
     done = run("--print-settings", *words.split(), **variables)
     assert done.returncode == 2
     assert cause in done.stderr
     assert SECRET not in done.stderr
 
 
-def test_check(run: Run, start: Start, tmp_path: Path) -> None:
+def test_check(start: Start, tmp_path: Path) -> None:
     assert run("--check", "--listen=127.0.0.1:0").stdout == "ticketingd would start\n"
     taken = run("--check", "--listen={}:{}".format(*start().address), "--http-listen=off")
     assert taken.returncode == 3
@@ -168,7 +146,7 @@ def test_the_metrics_are_those_of_the_reference(start: Start, tmp_path: Path) ->
     tls = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
     tls["tls_client_ca"] = str(files.ca)
     found = []
-    with ServerProcess(listen=f"{listen}2", **tls) as reference:
+    with Server(program=PYTHON, listen=f"{listen}2", **tls) as reference:
         for server in (start(listen=listen, **tls), reference):
             with ticketing.sync.connect(server.url) as client, client.acquire("a key"):
                 found.append(samples(server))
@@ -190,22 +168,10 @@ def test_the_pages(start: Start) -> None:
             server.get(page)
         with missing.value:
             assert advice in missing.value.read()
-    host, _, port = server.values("http-listen")[0].rpartition(":")
     with ExitStack() as stack:
         for _ in range(200):
-            stack.enter_context(socket.create_connection((host, int(port))))
+            stack.enter_context(socket.create_connection(server.address_of("http-listen")))
         assert all("ticketing_ready 1" in server.get("/metrics") for _ in range(30))
-
-
-def test_a_changed_secret_file_is_used_without_a_signal(start: Start, tmp_path: Path) -> None:
-    (path := tmp_path / "secrets").write_text(f"old {SECRET}\n")
-    server = start(secret_file=str(path))
-    with ticketing.sync.connect(server.url, secret=SECRET):
-        path.write_text(f"new {SECRET}-2\n")
-        eventually(lambda: "reloaded what=secrets names=new" in server.log)
-        assert "secret_removed" in server.log
-    lock_once(server.url, secret=f"{SECRET}-2")
-    assert SECRET not in server.log
 
 
 @pytest.mark.parametrize(
@@ -217,7 +183,7 @@ def test_a_changed_secret_file_is_used_without_a_signal(start: Start, tmp_path: 
     ],
 )
 def test_files_that_contradict_each_other(
-    run: Run, tmp_path: Path, secrets: str, rules: str, cause: str
+    tmp_path: Path, secrets: str, rules: str, cause: str
 ) -> None:
     (tmp_path / "secrets").write_text(secrets)
     (tmp_path / "rules").write_text(rules)
@@ -233,49 +199,31 @@ def test_a_malformed_access_file_keeps_the_old_rules_and_a_missing_rule_refuses(
     (secrets := tmp_path / "secrets").write_text(f"team {SECRET}\n")
     (rules := tmp_path / "rules").write_text("team a\nformer *\n")
     server = start(secret_file=str(secrets), access_file=str(rules))
-    eventually(lambda: "no secret has the name 'former'" in server.log)
+    server.logs("no secret has the name 'former'")
     rules.write_text("team\n")
-    eventually(lambda: "line 1: there is no prefix" in server.log)
+    server.logs("line 1: there is no prefix")
     lock_once(server.url, secret=SECRET)
     with pytest.raises(ticketing.AuthError, match="forbidden"):
         lock_once(server.url, secret=SECRET, key_prefix="b")
     rules.write_text("former *\n")
-    eventually(lambda: "the secret 'team' has no rule" in server.log)
+    server.logs("the secret 'team' has no rule")
     with pytest.raises(ticketing.AuthError, match="no rule"):
         lock_once(server.url, secret=SECRET)
-    eventually(lambda: re.search("forbidden .* secret=team", server.log))
+    server.logs("forbidden .* secret=team")
 
 
 @pytest.mark.parametrize("style", ["text", "json"])
 def test_a_key_is_logged_as_the_reference_logs_it(start: Start, style: str) -> None:
     found = []
-    with ServerProcess(log_format=style) as reference:
+    with Server(program=PYTHON, log_format=style) as reference:
         for server in (start(log_format=style), reference):
             with ticketing.sync.connect(server.url) as client:
                 ticket = client.acquire('größe, "x"\n\u202e\\', lease=1.0)
-                eventually(lambda server=server: "lease_over" in server.log)
+                server.logs("lease_over")
                 del ticket  # Until here, the reference kept the client from releasing it.
             (line,) = (line for line in server.log.splitlines() if "lease_over" in line)
             found.append(json.loads(line)["keys"] if style == "json" else line.split('"')[1])
     assert found[0] == found[1]
-
-
-@pytest.mark.parametrize(("grace", "warns"), [("0", True), ("1h", False)])
-def test_a_token_from_before_the_start_is_reported_once_grants_have_begun(
-    start: Start, grace: str, warns: bool
-) -> None:
-    listen = f"127.0.0.1:{free_ports(1)[0]}"
-    old = start(listen=listen)
-    with ticketing.sync.connect(old.url) as client:
-        ticket = client.acquire("key", lease=600.0)
-        old.kill()
-        new = start(listen=listen, restart_grace=grace)
-        with pytest.raises(ticketing.TicketingError):
-            ticket.extend(600.0)
-    new.terminate()
-    pattern = rf"warning grace_too_short keys=key token={ticket.token} .*--restart-grace"
-    assert bool(re.search(pattern, new.log)) == warns
-    assert "held_s" not in new.log
 
 
 def test_probes_work_when_clients_have_used_up_the_descriptors(start: Start) -> None:
@@ -287,54 +235,15 @@ def test_probes_work_when_clients_have_used_up_the_descriptors(start: Start) -> 
     with ExitStack() as stack:
         for _ in range(700):
             stack.enter_context(socket.create_connection(server.address))
-        eventually(lambda: "resource=files" in server.log)
+        server.logs("resource=files")
         assert server.get("/readyz") == "ready\n"
     lock_once(server.url)
 
 
-def test_systemd_is_notified(start: Start, tmp_path: Path) -> None:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-        systemd.bind(str(tmp_path / "notify"))
-        systemd.settimeout(WAIT_S)
-        server = start(before=("env", f"NOTIFY_SOCKET={tmp_path / 'notify'}"))
-        assert systemd.recv(99).startswith(b"READY=1")
-        server.send_signal(signal.SIGHUP)
-        assert [systemd.recv(99).split()[0] for _ in range(2)] == [b"RELOADING=1", b"READY=1"]
-        assert server.terminate() == 0
-        assert systemd.recv(99).startswith(b"STOPPING=1")
-
-
-def test_the_health_check_of_the_image(run: Run, start: Start) -> None:
+def test_the_health_check_of_the_image(start: Start) -> None:
     (check,) = re.findall(r"^HEALTHCHECK .* CMD (.*)", IMAGE.read_text(), re.MULTILINE)
     _, *words = json.loads(check)
     address = f"127.0.0.1:{free_ports(1)[0]}"
     assert run(*words, TICKETING_HTTP_LISTEN=address).returncode == 1
     start(http_listen=address)
     assert run(*words, TICKETING_HTTP_LISTEN=address).returncode == 0
-
-
-@pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace needs root")
-@pytest.mark.parametrize("is_reference", [True, False], ids=["ticketing-server", "ticketingd"])
-def test_localhost_needs_no_ipv6(
-    request: pytest.FixtureRequest, tmp_path: Path, is_reference: bool
-) -> None:
-    """The machine has IPv6 turned off, but its hosts file still lists ::1."""
-    hosts = tmp_path / "hosts"
-    hosts.write_text("::1 localhost\n127.0.0.1 localhost\n")
-    script = (
-        f"mount --bind {shlex.quote(str(hosts))} /etc/hosts && ip link set lo up"
-        ' && ip -6 address flush dev lo && exec "$@"'
-    )
-    command = ServerProcess.command() if is_reference else [request.getfixturevalue("program")]
-    admin = {"admin_listen": "localhost:5229"} if is_reference else {}
-
-    def server_at(listen: str) -> closing[ServerProcess]:
-        server = ServerProcess(listen=listen, http_listen="localhost:5228", **admin)
-        server.program = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", *command]
-        return closing(server)
-
-    with server_at("localhost:5225") as server:
-        server.start()
-        assert server.values("listen") == ["127.0.0.1:5225"]
-    with server_at("[::1]:5225") as server, pytest.raises(ServerBroken, match="assign requested"):
-        server.start()

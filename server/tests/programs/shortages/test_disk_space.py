@@ -4,26 +4,25 @@ from __future__ import annotations
 
 import signal
 import subprocess
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
 from ticketing_server.cluster.entries import REQUESTS_MAX
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses, ServerProcess
 
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
-from tests.programs.cluster.test_catching_up import state
-from tests.programs.cluster.test_recovery import admin, back_up
+from tests.programs.admin_tool import admin, back_up
 from tests.programs.durable_servers import (
     FILLER,
     LARGE_TABLE_SETS,
     answer,
     durable,
-    gauge,
 )
-from tests.programs.flood import Flooder, acquire, cancel, long_keys
+from tests.programs.flood import acquire, cancel, flooder, long_keys
+from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import injected
+from tests.programs.servers import Cluster, Server, gauge, state
 from tests.programs.small_disks import MIB, directory_bound, small_disk
 
 pytestmark = pytest.mark.slow
@@ -31,31 +30,31 @@ pytestmark = pytest.mark.slow
 NO_SPACE = "there is no disk space left for the log"
 
 
-def hold_sets(server: ServerProcess, count: int, key_bytes: int = 128) -> None:
+def hold_sets(server: Server, count: int, key_bytes: int = 128) -> None:
     """Hold sets of 16 keys."""
     sets = ([b"%0*d" % (key_bytes, 16 * one + key) for key in range(16)] for one in range(count))
-    with closing(Flooder(server)) as client:
-        ops = client.send(acquire(1 + at, *keys, wait_ms=0) for at, keys in enumerate(sets))
+    with flooder(server) as client:
+        ops = client.execute(acquire(1 + at, *keys, wait_ms=0) for at, keys in enumerate(sets))
     assert ops == bytes([c.REPLY_GRANTED]) * count
 
 
-def fill_log(server: ServerProcess, is_enough) -> None:
-    with suppress(ConnectionError), closing(Flooder(server)) as client:
+def fill_log(server: Server, is_enough) -> None:
+    with suppress(ConnectionError), flooder(server) as client:
         while not is_enough():
             list(client.ask(FILLER))
 
 
-def is_held(server: ServerProcess, key: bytes) -> bool:
-    with closing(Flooder(server)) as client:
+def is_held(server: Server, key: bytes) -> bool:
+    with flooder(server) as client:
         return dict(client.ask([acquire(1, key, wait_ms=0)])).keys() == {c.REPLY_TIMED_OUT}
 
 
 def test_a_full_disk_refuses_requests_until_there_is_space(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 24) as disk,
-        durable([*disk.prefix, *command], tmp_path / "disk/data") as server,
+        durable(tmp_path / "disk/data", [*disk.prefix, *program]) as server,
     ):
         assert answer(server, b"before") == c.REPLY_GRANTED
         ballast = disk.fill()
@@ -64,15 +63,15 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
         eventually(lambda: gauge(server, "wal_room_bytes") == 0, "the metric shows it")
         eventually(lambda: "the snapshot can't be stored" in server.log, "that is logged too")
         for _ in range(REQUESTS_MAX // 2):
-            Flooder(server).close()
+            flooder(server).close()
         assert gauge(server, "raft_proposals_pending") < 10
-        with closing(Flooder(server)) as client:
+        with flooder(server) as client:
             ((op, body),) = client.ask([acquire(200, b"refused")])
             assert (op, body[8]) == (c.REPLY_ERROR, c.ERROR_NOT_SERVING)
             assert body[9:] == b"the disk is full; nothing was done"
             ballast.unlink()
             wait_until_ready(server)
-            assert client.send([acquire(201, b"refused")]) == b"A"
+            assert client.execute([acquire(201, b"refused")]) == b"A"
         eventually(lambda: "there is disk space for the log again" in server.log, "it is logged")
         server.kill()
         server.start()
@@ -80,20 +79,20 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
 
 
 def test_a_start_without_space_for_the_directory_may_be_tried_again(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
     with small_disk(tmp_path / "disk", 24, files=1) as disk:
-        words = [*disk.prefix, *command, "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/disk/data"]
+        words = [*disk.prefix, *program, "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/disk/data"]
         ended = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
     assert (ended.returncode, "No space left" in ended.stderr) == (5, True), ended.stderr
 
 
 def test_a_server_recovers_from_a_disk_that_its_log_has_filled(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 64) as disk,
-        durable([*disk.prefix, *command], tmp_path / "disk/data") as server,
+        durable(tmp_path / "disk/data", [*disk.prefix, *program]) as server,
     ):
         hold_sets(server, LARGE_TABLE_SETS)
         for is_restarted in (False, True, False):
@@ -107,12 +106,12 @@ def test_a_server_recovers_from_a_disk_that_its_log_has_filled(
 
 
 def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
-    with closing(ClusterProcesses(tmp_path)) as cluster, ExitStack() as disks:
+    with Cluster(tmp_path) as cluster, ExitStack() as disks:
         for slot, node in enumerate(cluster.nodes):
             node.program = [*disks.enter_context(small_disk(tmp_path / str(slot), 48)).prefix]
-            node.program += command
+            node.program += program
         cluster.start()
         leader = cluster.nodes[cluster.leader(WAIT_S)]
         hold_sets(leader, LARGE_TABLE_SETS)
@@ -127,14 +126,13 @@ def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
         assert gauge(leader, "tickets") >= LARGE_TABLE_SETS
 
 
+@only_ticketingd("The Python server keeps its log's entries in memory.")
 @pytest.mark.parametrize("sets", [LARGE_TABLE_SETS, 16_000], ids=["quick to copy", "huge"])
-def test_the_log_is_bounded_although_the_replay_never_ends(
-    sets: int, program: str, tmp_path: Path
-) -> None:
+def test_the_log_is_bounded_although_the_replay_never_ends(sets: int, tmp_path: Path) -> None:
     def size() -> int:
         return sum(file.stat().st_size for file in tmp_path.glob("wal-*") if file.exists())
 
-    with durable([program], tmp_path) as server:
+    with durable(tmp_path) as server:
         hold_sets(server, sets, key_bytes=8)
         with injected(server.pid, "pread64", "delay_enter=600s"):
             if sets == LARGE_TABLE_SETS:
@@ -149,10 +147,8 @@ def test_the_log_is_bounded_although_the_replay_never_ends(
         assert "snapshot_failed" not in server.log
 
 
-def behind(cluster: ClusterProcesses, command: list[str]) -> tuple[ServerProcess, int]:
+def behind(cluster: Cluster) -> tuple[Server, int]:
     """Start a cluster, stop its last node, and return the leader and its slot."""
-    for node in cluster.nodes:
-        node.program = command
     cluster.start()
     wait_until_ready(*cluster.nodes)
     cluster.stop(2)
@@ -161,13 +157,12 @@ def behind(cluster: ClusterProcesses, command: list[str]) -> tuple[ServerProcess
     return cluster.nodes[slot], slot
 
 
-def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
-    program: str, tmp_path: Path
-) -> None:
-    with closing(ClusterProcesses(tmp_path)) as cluster:
-        leader, slot = behind(cluster, [program])
-        with closing(Flooder(leader)) as client:
-            client.send(FILLER * 10)
+@only_ticketingd("The Python server keeps its log's entries in memory.")
+def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(tmp_path: Path) -> None:
+    with Cluster(tmp_path) as cluster:
+        leader, slot = behind(cluster)
+        with flooder(leader) as client:
+            client.execute(FILLER * 10)
         segment = tmp_path / f"{slot}/wal-000000000001"
         with injected(leader.pid, "pread64", "error=EIO", f"-P{segment}"):
             cluster.restart(2)
@@ -179,14 +174,14 @@ def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
 
 @pytest.mark.parametrize("trouble", ["delay_enter=600s", "error=ENOSPC"])
 def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
-    trouble: str, command: list[str], tmp_path: Path
+    trouble: str, tmp_path: Path
 ) -> None:
-    with closing(ClusterProcesses(tmp_path, admin_listen="127.0.0.1:0")) as cluster:
-        leader, slot = behind(cluster, command)
+    with Cluster(tmp_path, admin_listen="127.0.0.1:0") as cluster:
+        leader, slot = behind(cluster)
         # Without a ticket, no entry follows the snapshot.
-        with closing(Flooder(leader)) as client:
+        with flooder(leader) as client:
             keys = long_keys(0, 16)
-            client.send([acquire(1, *keys, wait_ms=0), *FILLER[1:] * 90, cancel(1, keys[0])])
+            client.execute([acquire(1, *keys, wait_ms=0), *FILLER[1:] * 90, cancel(1, keys[0])])
         for number in (0, 1):
             eventually(lambda n=number: state(cluster.nodes[n]) == state(leader), "it is level")
             eventually(lambda: gauge(leader, "raft_proposals_pending") == 0, "the log is idle")

@@ -10,18 +10,19 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ServerProcess
 
 from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import durable
+from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import injected
+from tests.programs.servers import Server
 
 pytestmark = pytest.mark.slow
 
 
 @contextmanager
-def with_unread_log(command: list[str], folder: Path, **settings: str) -> Iterator[ServerProcess]:
+def with_unread_log(command: list[str], folder: Path, **settings: str) -> Iterator[Server]:
     """Yield a server that isn't started yet, and whose standard error is a full pipe."""
     pipe = folder / "log"
     os.mkfifo(pipe)
@@ -29,14 +30,15 @@ def with_unread_log(command: list[str], folder: Path, **settings: str) -> Iterat
         while end.write(bytes(4096)):
             pass
         redirected = ["sh", "-c", 'exec "$@" 2>"$0"', str(pipe), *command]
-        with closing(durable(redirected, folder / "data", **settings)) as server:
+        with closing(durable(folder / "data", redirected, **settings)) as server:
             yield server
 
 
+@only_ticketingd("Only Rust panics.")
 def test_a_panic_ends_ticketingd_although_nobody_reads_its_log(
-    program: str, tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
-    with with_unread_log([program], tmp_path) as server:
+    with with_unread_log(program, tmp_path) as server:
         server.start()
         # Each greeting needs random numbers.
         with (
@@ -46,8 +48,9 @@ def test_a_panic_ends_ticketingd_although_nobody_reads_its_log(
             assert server.wait() == 1
 
 
-def test_a_panic_is_reported(program: str, tmp_path: Path) -> None:
-    with durable([program], tmp_path) as server:
+@only_ticketingd("Only Rust panics.")
+def test_a_panic_is_reported(tmp_path: Path) -> None:
+    with durable(tmp_path) as server:
         with (
             injected(server.pid, "getrandom", "error=EIO"),
             socket.create_connection(server.address),
@@ -58,9 +61,9 @@ def test_a_panic_is_reported(program: str, tmp_path: Path) -> None:
 
 
 def test_a_failed_sync_ends_a_server_although_nobody_reads_its_log(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
-    with with_unread_log(command, tmp_path) as server:
+    with with_unread_log(program, tmp_path) as server:
         server.start()
         with PlainClient(server.address) as client:
             client.hold(b"key")
@@ -70,16 +73,16 @@ def test_a_failed_sync_ends_a_server_although_nobody_reads_its_log(
 
 
 def test_a_failed_start_ends_although_nobody_reads_the_log(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         listen = f"127.0.0.1:{taken.getsockname()[1]}"
-        with with_unread_log(command, tmp_path, listen=listen) as server:
+        with with_unread_log(program, tmp_path, listen=listen) as server:
             server.begin()
             assert server.wait() == 3
 
 
-def test_sighup_during_the_start_is_harmless(command: list[str], tmp_path: Path) -> None:
+def test_sighup_during_the_start_is_harmless(tmp_path: Path) -> None:
     pipe, ends = tmp_path / "secrets", []
     os.mkfifo(pipe)
 
@@ -88,7 +91,7 @@ def test_sighup_during_the_start_is_harmless(command: list[str], tmp_path: Path)
             ends.append(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
         return bool(ends)
 
-    with closing(durable(command, tmp_path / "data", secret_file=str(pipe))) as server:
+    with closing(durable(tmp_path / "data", secret_file=str(pipe))) as server:
         server.begin()
         eventually(is_being_read, "the server reads its secrets")
         server.send_signal(signal.SIGHUP)

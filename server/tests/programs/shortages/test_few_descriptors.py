@@ -5,27 +5,22 @@ from __future__ import annotations
 import resource
 import socket
 from collections import deque
-from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
 from ticketing_server.peers.handshake import BULK, CONTROL
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import (
-    ClusterProcesses,
-    ServerBroken,
-    ServerProcess,
-    make_certificates,
-    start_together,
-)
+from ticketing_server.testing import ServerBroken, make_certificates, start_together
 
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import FILLER, answer, durable
-from tests.programs.flood import Flooder
+from tests.programs.flood import flooder
 from tests.programs.hand_made_peer import Beside
+from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import OPENS, injected, logs, strace
+from tests.programs.servers import PYTHON, Cluster, Server
 
 pytestmark = pytest.mark.slow
 
@@ -33,22 +28,14 @@ FILES = 128
 SHORT = "Too many open files"
 
 
-@pytest.fixture
-def stack() -> Iterator[ExitStack]:
-    with ExitStack() as opened:
-        yield opened
-
-
-def running(stack: ExitStack, command: list[str], path: Path, **settings: str) -> ClusterProcesses:
-    cluster = stack.enter_context(closing(ClusterProcesses(path, **settings)))
-    for node in cluster.nodes:
-        node.program = command
+def running(stack: ExitStack, path: Path, **settings: str) -> Cluster:
+    cluster = stack.enter_context(Cluster(path, **settings))
     start_together(cluster.nodes)
     wait_until_ready(*cluster.nodes)
     return cluster
 
 
-def fill_with_clients(stack: ExitStack, server: ServerProcess) -> None:
+def fill_with_clients(stack: ExitStack, server: Server) -> None:
     """Lower a server's limit to `FILES`, and connect as many clients as it then admits."""
     resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (FILES, FILES))
     for number in range(2, FILES):
@@ -81,28 +68,27 @@ class Crowd:
             self._sockets.popleft().close()
 
 
-def crowd_at(stack: ExitStack, server: ServerProcess, port: str) -> Crowd:
-    host, _, number = server.values(port)[0].rpartition(":")
-    return Crowd(stack, (host, int(number)))
+def crowd_at(stack: ExitStack, server: Server, port: str) -> Crowd:
+    return Crowd(stack, server.address_of(port))
 
 
 @pytest.mark.parametrize("port", ["peer", "http-listen", "admin-listen"])
 def test_silent_connections_leave_the_log_its_descriptors(
-    port: str, stack: ExitStack, command: list[str], tmp_path: Path
+    port: str, stack: ExitStack, program: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "admin").write_text("a" * 32)
     admin = {"admin_listen": "127.0.0.1:0", "admin_secret_file": str(tmp_path / "admin")}
-    cluster = running(stack, command, tmp_path, **(admin if port == "admin-listen" else {}))
+    cluster = running(stack, tmp_path, **(admin if port == "admin-listen" else {}))
     slot = cluster.leader(WAIT_S, unanimous=True)
     leader = cluster.nodes[slot]
-    client = stack.enter_context(closing(Flooder(leader)))
+    client = stack.enter_context(flooder(leader))
     fill_with_clients(stack, leader)
     crowd = crowd_at(stack, leader, port)
     # gRPC accepts without limit, so the Python server's log relies on its spare descriptors.
-    is_bounded = port != "admin-listen" or command != ServerProcess.command()
+    is_bounded = port != "admin-listen" or program != PYTHON
     while not (tmp_path / str(slot) / "wal-000000000002").exists():
         crowd.renew()
-        assert c.REPLY_ERROR not in client.send(FILLER), leader.log
+        assert c.REPLY_ERROR not in client.execute(FILLER), leader.log
     assert "disk_full" not in leader.log
     if is_bounded:
         assert readiness(leader) == "ready"
@@ -112,9 +98,9 @@ def test_silent_connections_leave_the_log_its_descriptors(
 @pytest.mark.parametrize("slot", [0, 2], ids=["dialling", "dialled"])
 @pytest.mark.parametrize("is_full", [False, True], ids=["alone", "with clients"])
 def test_silent_connections_do_not_displace_a_peer(
-    slot: int, is_full: bool, stack: ExitStack, command: list[str], tmp_path: Path
+    slot: int, is_full: bool, stack: ExitStack, tmp_path: Path
 ) -> None:
-    beside = Beside(stack, command, tmp_path, slot)
+    beside = Beside(stack, tmp_path, slot)
     beside.node.start()
     if is_full:
         resource.prlimit(beside.node.pid, resource.RLIMIT_NOFILE, (FILES, FILES))
@@ -131,28 +117,29 @@ def test_silent_connections_do_not_displace_a_peer(
     assert SHORT not in beside.node.log
 
 
-def test_the_log_goes_on_in_a_segment_that_is_prepared(command: list[str], tmp_path: Path) -> None:
+def test_the_log_goes_on_in_a_segment_that_is_prepared(tmp_path: Path) -> None:
     def is_prepared() -> bool:
         with suppress(FileNotFoundError):
             held = (it.readlink().name for it in Path(f"/proc/{server.pid}/fd").iterdir())
             return "spare" in held and (tmp_path / "spare").stat().st_size == 8 << 20
         return False
 
-    with durable(command, tmp_path) as server, closing(Flooder(server)) as client:
+    with durable(tmp_path) as server, flooder(server) as client:
         for _ in range(13):
-            client.send(FILLER)
+            client.execute(FILLER)
         eventually(is_prepared, "the next segment is prepared")
         with injected(server.pid, OPENS, "error=EMFILE"):
             while not (tmp_path / "wal-000000000002").exists():
-                assert c.REPLY_ERROR not in client.send(FILLER)
+                assert c.REPLY_ERROR not in client.execute(FILLER)
             assert answer(server, b"key") == c.REPLY_GRANTED
         server.kill()
         server.start()
         assert answer(server, b"key") == c.REPLY_TIMED_OUT
 
 
-def test_a_replay_waits_for_a_descriptor(stack: ExitStack, program: str, tmp_path: Path) -> None:
-    cluster = running(stack, [program], tmp_path)
+@only_ticketingd("The Python server keeps its log's entries in memory.")
+def test_a_replay_waits_for_a_descriptor(stack: ExitStack, tmp_path: Path) -> None:
+    cluster = running(stack, tmp_path)
     assert answer(cluster.nodes[cluster.leader(WAIT_S, unanimous=True)], b"key") == c.REPLY_GRANTED
     for node in cluster.nodes:
         node.kill()
@@ -166,12 +153,8 @@ def test_a_replay_waits_for_a_descriptor(stack: ExitStack, program: str, tmp_pat
     assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_TIMED_OUT
 
 
-def test_a_new_node_waits_for_a_descriptor(
-    stack: ExitStack, command: list[str], tmp_path: Path
-) -> None:
-    cluster = stack.enter_context(closing(ClusterProcesses(tmp_path)))
-    for node in cluster.nodes:
-        node.program = command
+def test_a_new_node_waits_for_a_descriptor(stack: ExitStack, tmp_path: Path) -> None:
+    cluster = stack.enter_context(Cluster(tmp_path))
     first, *others = cluster.nodes
     first.start()
     assert readiness(first).startswith("no leader is known")
@@ -185,15 +168,16 @@ def test_a_new_node_waits_for_a_descriptor(
     assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_GRANTED
 
 
+@only_ticketingd("The Python server keeps its log's entries in memory.")
 def test_a_follower_catches_up_once_the_leader_can_open_its_log(
-    stack: ExitStack, program: str, tmp_path: Path
+    stack: ExitStack, tmp_path: Path
 ) -> None:
-    cluster = running(stack, [program], tmp_path)
+    cluster = running(stack, tmp_path)
     slot = cluster.leader(WAIT_S, unanimous=True)
     leader, follower = cluster.nodes[slot], cluster.nodes[slot - 1]
     follower.kill()
-    with closing(Flooder(leader)) as client:
-        client.send(FILLER * 40)
+    with flooder(leader) as client:
+        client.execute(FILLER * 40)
     # Otherwise, the other follower could take over, and serve the entries.
     cluster.kill(slot - 2)
     with injected(leader.pid, OPENS, "error=EMFILE"):
@@ -207,35 +191,34 @@ def test_a_follower_catches_up_once_the_leader_can_open_its_log(
     "file", ["secrets", "server.key", "data", "lock", "identity", "wal-000000000001", "ready.part"]
 )
 def test_a_start_without_a_descriptor_can_be_repeated(
-    file: str, command: list[str], tmp_path: Path
+    file: str, program: list[str], tmp_path: Path
 ) -> None:
     made = make_certificates(tmp_path)
     (tmp_path / "secrets").write_text("a" * 32)
-    server = durable(
-        command, tmp_path / "data", secret_file=str(tmp_path / "secrets"),
+    server = durable(tmp_path / "data", secret_file=str(tmp_path / "secrets"),
         tls_cert=str(made.server_cert), tls_key=str(made.server_key),
         ready_file=str(tmp_path / "ready"),
     )  # fmt: skip
     with server:
         server.terminate()
         paths = [f"-P{file}", f"-P{tmp_path / file}"]
-        server.program = [*strace(OPENS, "error=ENFILE", "-D", *paths), *command]
+        server.program = [*strace(OPENS, "error=ENFILE", "-D", *paths), *program]
         with pytest.raises(ServerBroken):
             server.start()
         assert server.wait() == 6, server.log
         assert "too few file descriptors to start" in server.log
         assert SHORT in server.log
-        server.program = command
+        server.program = program
         server.start()
 
 
 def test_a_nested_directory_is_not_created_for_want_of_a_descriptor(
-    command: list[str], tmp_path: Path
+    program: list[str], tmp_path: Path
 ) -> None:
-    with durable(command, tmp_path):
+    with durable(tmp_path):
         pass
     refusing = strace(OPENS, "error=EMFILE", "-D", f"-P{tmp_path / 'identity'}")
-    with closing(durable([*refusing, *command], tmp_path / "inner")) as server:
+    with closing(durable(tmp_path / "inner", [*refusing, *program])) as server:
         with pytest.raises(ServerBroken):
             server.start()
         assert server.wait() == 6

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses, ServerBroken, ServerProcess, start_together
+from ticketing_server.testing import ServerBroken, start_together
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.durable_servers import (
@@ -18,21 +18,23 @@ from tests.programs.durable_servers import (
     make_table_large,
     outrun_the_trailing_log,
 )
-from tests.programs.flood import Flooder
+from tests.programs.flood import flooder
 from tests.programs.hand_made_peer import Beside
+from tests.programs.marks import only_python, only_ticketingd
 from tests.programs.refusals import THREADS, injected, logs, strace
+from tests.programs.servers import Cluster, Server
 
 pytestmark = pytest.mark.slow
 
 
-def refuse_threads(stack: ExitStack, *servers: ServerProcess) -> None:
+def refuse_threads(stack: ExitStack, *servers: Server) -> None:
     for server in servers:
         stack.enter_context(injected(server.pid, THREADS, "error=EAGAIN"))
 
 
-def test_a_peer_with_a_host_name_is_dialled_again(command: list[str], tmp_path: Path) -> None:
+def test_a_peer_with_a_host_name_is_dialled_again(tmp_path: Path) -> None:
     with ExitStack() as stack:
-        named = Beside(stack, command, tmp_path, 0, "localhost")
+        named = Beside(stack, tmp_path, 0, "localhost")
         named.listener.listen()
         named.node.start()
         control, _ = named.pair()
@@ -43,27 +45,28 @@ def test_a_peer_with_a_host_name_is_dialled_again(command: list[str], tmp_path: 
         assert named.node.terminate() == 0
 
 
-def test_the_log_grows_and_is_replaced_by_a_snapshot(command: list[str], tmp_path: Path) -> None:
-    with durable(command, tmp_path) as server, ExitStack() as stack:
+def test_the_log_grows_and_is_replaced_by_a_snapshot(tmp_path: Path) -> None:
+    with durable(tmp_path) as server, ExitStack() as stack:
         refuse_threads(stack, server)
-        with closing(Flooder(server)) as client:
+        with flooder(server) as client:
             while (tmp_path / "wal-000000000001").exists():
-                assert c.REPLY_ERROR not in client.send(FILLER)
+                assert c.REPLY_ERROR not in client.execute(FILLER)
         assert answer(server, b"key") == c.REPLY_GRANTED
         assert server.terminate() == 0
         assert "bug" not in server.log
 
 
+@only_python("ticketingd has one event loop.")
 def test_the_python_server_stops_gracefully_on_asyncios_loop() -> None:
-    with ServerProcess(loop="asyncio") as server, ExitStack() as stack:
+    with Server(loop="asyncio") as server, ExitStack() as stack:
         refuse_threads(stack, server)
         assert server.terminate() == 0
 
 
-def test_a_changed_secret_is_loaded(command: list[str], tmp_path: Path) -> None:
+def test_a_changed_secret_is_loaded(tmp_path: Path) -> None:
     secrets = tmp_path / "secrets"
     secrets.write_text("a" * 32)
-    with durable(command, tmp_path / "data", secret_file=str(secrets)) as server:
+    with durable(tmp_path / "data", secret_file=str(secrets)) as server:
         with ExitStack() as stack:
             refuse_threads(stack, server)
             secrets.write_text("b" * 32)
@@ -71,10 +74,8 @@ def test_a_changed_secret_is_loaded(command: list[str], tmp_path: Path) -> None:
         assert "bug" not in server.log
 
 
-def test_followers_catch_up_from_a_large_snapshot(command: list[str], tmp_path: Path) -> None:
-    with closing(ClusterProcesses(tmp_path)) as cluster, ExitStack() as stack:
-        for node in cluster.nodes:
-            node.program = command
+def test_followers_catch_up_from_a_large_snapshot(tmp_path: Path) -> None:
+    with Cluster(tmp_path) as cluster, ExitStack() as stack:
         start_together(cluster.nodes)
         wait_until_ready(*cluster.nodes)
         slot = cluster.leader(WAIT_S, unanimous=True)
@@ -94,8 +95,9 @@ def test_followers_catch_up_from_a_large_snapshot(command: list[str], tmp_path: 
         assert not any("bug" in node.log for node in cluster.nodes)
 
 
-def test_ticketingd_replays_its_log_for_a_snapshot(program: str, tmp_path: Path) -> None:
-    with durable([program], tmp_path) as server, ExitStack() as stack:
+@only_ticketingd("The Python server needs a new process for that.")
+def test_ticketingd_replays_its_log_for_a_snapshot(tmp_path: Path) -> None:
+    with durable(tmp_path) as server, ExitStack() as stack:
         make_table_large(server)
         refuse_threads(stack, server)
         while not list(tmp_path.glob("snapshot-*")):
@@ -104,11 +106,11 @@ def test_ticketingd_replays_its_log_for_a_snapshot(program: str, tmp_path: Path)
         assert "snapshot_failed" not in server.log
 
 
-def test_a_start_without_threads_can_be_repeated(command: list[str], tmp_path: Path) -> None:
+def test_a_start_without_threads_can_be_repeated(program: list[str], tmp_path: Path) -> None:
     for first in count(1):
         # With -D, the server and not strace is the test's child.
         refusing = strace(THREADS, f"error=EAGAIN:when={first}+", "-D")
-        with closing(durable([*refusing, *command], tmp_path)) as server:
+        with closing(durable(tmp_path, [*refusing, *program])) as server:
             with suppress(ServerBroken):
                 server.start()
                 assert answer(server, b"key") == c.REPLY_GRANTED

@@ -7,14 +7,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ServerProcess
 
 from tests.programs.io_sweep import rules, trial
 from tests.programs.io_sweep.cases import Case, Recording, record
 from tests.programs.io_sweep.life import STEPS, Broken, Programs
 from tests.programs.io_sweep.tracer import Call, why_unavailable
+from tests.programs.marks import starts_both
+from tests.programs.servers import PYTHON
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, starts_both]
 
 FAILED_SYNC = Case.parse("ticketing-server/grant/sync/wal-N/2/EIO/once")
 WITH_A_BUG = """
@@ -32,10 +33,10 @@ runpy.run_module("ticketing_server", run_name="__main__")
 
 
 @pytest.fixture(scope="module")
-def grant(program: str, tmp_path_factory: pytest.TempPathFactory) -> Recording:
+def grant(program: list[str], tmp_path_factory: pytest.TempPathFactory) -> Recording:
     if reason := why_unavailable():
         pytest.skip(reason)
-    programs = Programs(ServerProcess.command(), [program])
+    programs = Programs(PYTHON, program)
     *_, last = record(programs, STEPS[:2], tmp_path_factory.mktemp("life"))
     return last
 

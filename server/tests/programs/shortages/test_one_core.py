@@ -7,20 +7,22 @@ import os
 import shutil
 import subprocess
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.testing import ClusterProcesses
 
 from tests.patience import WAIT_S, wait_until_ready
-from tests.programs.durable_servers import durable, gauge
-from tests.programs.flood import BATCH, Flooder, frame
+from tests.plain_client import BATCH, PlainClient
+from tests.programs.durable_servers import durable
+from tests.programs.flood import flooder, frame
+from tests.programs.marks import only_ticketingd
+from tests.programs.servers import Cluster, gauge
 from tests.programs.small_disks import MIB, directory_bound, small_disk
 from tools.environments import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, only_ticketingd("The Python server is too slow for this load.")]
 
 TICKETS, LEASE_MS = 100_000, 30_000
 FLOOD = ("--connections=8", "--in-flight=64", "--key-bytes=128", "--json")
@@ -34,7 +36,7 @@ def build_loadgen(folder: Path) -> Path:
     return folder / "loadgen"
 
 
-def hold(client: Flooder, keys: range) -> list[bytes]:
+def hold(client: PlainClient, keys: range) -> list[bytes]:
     """Acquire keys, and return the requests that renew them."""
     lease, names = LEASE_MS.to_bytes(4), {1 + key: b"held/%027d" % key for key in keys}
     requests = [frame(c.OP_ACQUIRE, at, bytes(4) + lease + name) for at, name in names.items()]
@@ -47,19 +49,19 @@ def hold(client: Flooder, keys: range) -> list[bytes]:
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_flood_fills_no_disk_and_costs_no_ticket(
-    size: int, program: str, tmp_path: Path, request: pytest.FixtureRequest
+    size: int, program: list[str], tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     loadgen, core = build_loadgen(tmp_path / "loadgen"), max(os.sched_getaffinity(0))
     with ExitStack() as stack:
         disks = [stack.enter_context(small_disk(tmp_path / str(it), 1024)) for it in range(size)]
-        cluster = ClusterProcesses(tmp_path)
-        nodes = cluster.nodes if size > 1 else [durable([], tmp_path / "0")]
+        cluster = Cluster(tmp_path)
+        nodes = cluster.nodes if size > 1 else [durable(tmp_path / "0")]
         for node, disk in zip(nodes, disks, strict=True):
-            node.program = [*disk.prefix, "taskset", "--cpu-list", str(core), program]
+            node.program = [*disk.prefix, "taskset", "--cpu-list", str(core), *program]
             stack.enter_context(node)
         wait_until_ready(*nodes)
         leader = nodes[cluster.leader(WAIT_S) if size > 1 else 0]
-        term, holder = gauge(leader, "raft_term"), stack.enter_context(closing(Flooder(leader)))
+        term, holder = gauge(leader, "raft_term"), stack.enter_context(flooder(leader))
         batches = [hold(holder, range(at, at + BATCH)) for at in range(0, TICKETS, BATCH)]
         seconds = request.config.getoption("--flood-seconds") or 20
         words = [loadgen, f"--port={leader.address[1]}", f"--seconds={seconds}", *FLOOD]
@@ -68,7 +70,7 @@ def test_a_flood_fills_no_disk_and_costs_no_ticket(
         most_bytes, due_s = 0, time.monotonic()
         while flood.poll() is None:
             for batch in batches:
-                assert holder.send(batch) == bytes([c.REPLY_EXTENDED]) * BATCH
+                assert holder.execute(batch) == bytes([c.REPLY_EXTENDED]) * BATCH
                 due_s += LEASE_MS / 3_000 / len(batches)
                 while True:
                     most_bytes = max(most_bytes, *(disk.used_bytes() for disk in disks))

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import os
-import re
 import socket
 import ssl
 import tempfile
 import textwrap
-import time
 import tomllib
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -17,8 +15,11 @@ from pathlib import Path
 import pytest
 from ticketing_server.settings.table import TlsFiles
 from ticketing_server.settings.tls import TlsError, TlsReloader
-from ticketing_server.testing import ServerBroken, ServerProcess
+from ticketing_server.testing import ServerBroken
 
+from tests.patience import WAIT_S
+from tests.programs.marks import only_python, only_ticketingd
+from tests.programs.servers import Server
 from tests.programs.tls.certificate_maker import DEFAULTS, certificates_of
 from tools.environments import ROOT
 
@@ -33,7 +34,6 @@ FILES = {
     "client_key": "{client:key}",
     "client_trusts": "{other}",
 }
-WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 CHANGE_CIPHER_SPEC = bytes.fromhex("140303000101")
 ED25519_AND_ED448 = bytes.fromhex("08070808")
 Case = dict[str, str]
@@ -89,6 +89,7 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> None:
     server_end.do_handshake()
 
 
+@only_python("It calls the reference's loader.")
 def test_the_reference(case: Case, files: TlsFiles, client: ssl.SSLContext) -> None:
     if "bad_file" in case:
         with pytest.raises(TlsError, match=case["bad_file"]):
@@ -100,7 +101,7 @@ def test_the_reference(case: Case, files: TlsFiles, client: ssl.SSLContext) -> N
         shake_hands(TlsReloader(files).context, client)
 
 
-def is_greeted(server: ServerProcess, client: ssl.SSLContext) -> bool:
+def is_greeted(server: Server, client: ssl.SSLContext) -> bool:
     with socket.create_connection(server.address, WAIT_S) as plain:
         try:
             with client.wrap_socket(plain) as secured:
@@ -112,22 +113,14 @@ def is_greeted(server: ServerProcess, client: ssl.SSLContext) -> bool:
 
 
 @pytest.fixture
-def server(files: TlsFiles, program: str) -> Iterator[ServerProcess]:
+def server(files: TlsFiles) -> Iterator[Server]:
     cert, key, ca = map(str, files.paths())
-    with closing(ServerProcess(tls_cert=cert, tls_key=key, tls_client_ca=ca)) as made:
-        made.program = [program]
+    with closing(Server(tls_cert=cert, tls_key=key, tls_client_ca=ca)) as made:
         yield made
 
 
-def logged_failure(server: ServerProcess) -> str:
-    give_up_s = time.monotonic() + WAIT_S
-    while not (found := re.search("tls_failed(.*)\n", server.log)):
-        assert time.monotonic() < give_up_s, server.log
-        time.sleep(0.01)
-    return found[1]
-
-
-def test_ticketingd(case: Case, client: ssl.SSLContext, server: ServerProcess) -> None:
+@only_ticketingd("`test_the_reference` has the same cases.")
+def test_ticketingd(case: Case, client: ssl.SSLContext, server: Server) -> None:
     try:
         server.start()
     except ServerBroken:
@@ -139,14 +132,13 @@ def test_ticketingd(case: Case, client: ssl.SSLContext, server: ServerProcess) -
     reason = case.get("refused", case.get("unsupported"))
     assert is_greeted(server, client) == (reason is None), server.log
     if reason is not None:
-        assert reason in logged_failure(server)
+        assert reason in server.logs("tls_failed")
 
 
+@only_ticketingd("OpenSSL checks it for the Python server.")
 @pytest.mark.parametrize("case", ["plain", "self-signed"], indirect=True)
 @pytest.mark.parametrize("client", ["TLSv1_2"], indirect=True)
-def test_a_client_must_prove_that_it_has_the_key(
-    client: ssl.SSLContext, server: ServerProcess
-) -> None:
+def test_a_client_must_prove_that_it_has_the_key(client: ssl.SSLContext, server: Server) -> None:
     """ticketingd checks this signature itself in TLS 1.2, and leaves it to rustls in TLS 1.3."""
     server.start()
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -161,9 +153,10 @@ def test_a_client_must_prove_that_it_has_the_key(
             assert incoming.write(plain.recv(65536))
         flight[flight.index(CHANGE_CIPHER_SPEC) - 1] ^= 1  # The last byte of the signature.
         plain.sendall(flight)
-        assert "a signature of the client" in logged_failure(server)
+        assert "a signature of the client" in server.logs("tls_failed")
 
 
+@only_python("It calls the reference's loader.")
 @pytest.mark.parametrize("case", ["crlf", "trusted", "text-between"], indirect=True)
 def test_the_reference_needs_no_writable_folder(
     files: TlsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -15,17 +15,18 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from ticketing_server.admin.cli.command import main as admin
-from ticketing_server.testing import ServerProcess, free_ports
+from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, eventually
+from tests.programs.admin_tool import admin
+from tests.programs.marks import starts_none
+from tests.programs.servers import Server, node_settings, run
 from tests.programs.tls.certificate_maker import certificates_of
 
 pytestmark = pytest.mark.slow
 
 PREFIXES = ("", "admin-", "peer-")
 LISTEN = {"": "listen", "admin-": "admin-listen", "peer-": "peer"}
-Capture = pytest.CaptureFixture[str]
 
 
 class Files:
@@ -50,9 +51,9 @@ class Files:
         if prefix == "admin-":
             found["admin-listen"] = "127.0.0.1:0"
         if prefix == "peer-":
-            ports = free_ports(6)
-            nodes = [f"127.0.0.1:{ports[slot]}/127.0.0.1:{ports[slot + 3]}" for slot in range(3)]
-            found |= {"cluster": ",".join(nodes), "slot": "2", "data-dir": f"{self.folder}/data"}
+            found |= {
+                name.replace("_", "-"): it for name, it in node_settings(self.folder)[2].items()
+            }
         return found
 
 
@@ -65,18 +66,11 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
 def check(command: list[str], settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
     flags = [f"--{name}={value}" for name, value in settings.items()]
     flags += ["--listen=127.0.0.1:0", "--http-listen=off", "--check"]
-    return subprocess.run([*command, *flags], capture_output=True, text=True, timeout=WAIT_S)
+    return run(*flags, program=command)
 
 
-def server_of(command: list[str], settings: dict[str, str]) -> ServerProcess:
-    server = ServerProcess(**{name.replace("-", "_"): text for name, text in settings.items()})
-    server.program = command
-    return server
-
-
-def address_of(server: ServerProcess, setting: str) -> tuple[str, int]:
-    host, _, port = server.values(setting)[0].rpartition(":")
-    return host, int(port)
+def server_of(command: list[str], settings: dict[str, str]) -> Server:
+    return Server(program=command, **settings)
 
 
 def presented(address: tuple[str, int]) -> bytes | None:
@@ -88,7 +82,7 @@ def presented(address: tuple[str, int]) -> bytes | None:
         return secured.getpeercert(binary_form=True)
 
 
-def reload_until(server: ServerProcess, pattern: str) -> None:
+def reload_until(server: Server, pattern: str) -> None:
     seen = len(server.log)
     server.send_signal(signal.SIGHUP)
     eventually(lambda: re.search(pattern, server.log[seen:]), f"the log has {pattern}")
@@ -103,29 +97,29 @@ def reload_until(server: ServerProcess, pattern: str) -> None:
     ],
 )
 def test_a_certificate_for_another_purpose(
-    command: list[str], files: Files, prefix: str, words: dict[str, str], cause: str
+    program: list[str], files: Files, prefix: str, words: dict[str, str], cause: str
 ) -> None:
     settings, cause = files.settings(prefix), f"--{prefix}tls-cert: .*{cause}"
-    with server_of(command, settings) as server:
+    with server_of(program, settings) as server:
         assert "extended key usage" not in server.log
         working = files.made["server"].der
         files.write(**words)
         reload_until(server, f"reload_failed.*{cause}")
-        assert presented(address_of(server, LISTEN[prefix])) == working
-    checked = check(command, settings)
+        assert presented(server.address_of(LISTEN[prefix])) == working
+    checked = check(program, settings)
     assert checked.returncode == 0
     assert re.search(f"warning.*{cause}", checked.stderr)
-    with server_of(command, settings) as server:
+    with server_of(program, settings) as server:
         eventually(lambda: re.search(f"warning.*{cause}", server.log), "the start warns")
         # The certificate in use is no better, and would expire if it were kept.
         files.write(**words)
         reload_until(server, "reloaded")
-        assert presented(address_of(server, LISTEN[prefix])) == files.made["server"].der
+        assert presented(server.address_of(LISTEN[prefix])) == files.made["server"].der
 
 
 @pytest.mark.parametrize("prefix", ["", "admin-"])
-def test_only_a_peer_needs_both_purposes(command: list[str], files: Files, prefix: str) -> None:
-    with server_of(command, files.settings(prefix)) as server:
+def test_only_a_peer_needs_both_purposes(program: list[str], files: Files, prefix: str) -> None:
+    with server_of(program, files.settings(prefix)) as server:
         files.write(server="purpose=server")
         reload_until(server, "reloaded")
         assert "extended key usage" not in server.log
@@ -133,11 +127,11 @@ def test_only_a_peer_needs_both_purposes(command: list[str], files: Files, prefi
 
 @pytest.mark.parametrize("prefix", PREFIXES)
 def test_a_probe_that_sends_nothing_is_not_logged(
-    command: list[str], files: Files, prefix: str
+    program: list[str], files: Files, prefix: str
 ) -> None:
-    with server_of(command, files.settings(prefix)) as server:
-        address = address_of(server, LISTEN[prefix])
-        for port in (address, address_of(server, "http-listen")):
+    with server_of(program, files.settings(prefix)) as server:
+        address = server.address_of(LISTEN[prefix])
+        for port in (address, server.address_of("http-listen")):
             socket.create_connection(port, WAIT_S).close()
             with socket.create_connection(port, WAIT_S) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
@@ -154,10 +148,10 @@ def test_a_probe_that_sends_nothing_is_not_logged(
 
 @pytest.mark.parametrize(("prefix", "event"), [("", "tls_failed"), ("peer-", "peer_refused")])
 def test_a_handshake_that_ends_after_one_byte_is_logged(
-    command: list[str], files: Files, prefix: str, event: str
+    program: list[str], files: Files, prefix: str, event: str
 ) -> None:
-    with server_of(command, files.settings(prefix)) as server:
-        with socket.create_connection(address_of(server, LISTEN[prefix]), WAIT_S) as client:
+    with server_of(program, files.settings(prefix)) as server:
+        with socket.create_connection(server.address_of(LISTEN[prefix]), WAIT_S) as client:
             client.sendall(b"\x16")
         eventually(lambda: event in server.log, "the failure is logged")
 
@@ -165,10 +159,10 @@ def test_a_handshake_that_ends_after_one_byte_is_logged(
 @pytest.mark.parametrize("prefix", PREFIXES)
 @pytest.mark.parametrize("authority", ["key=p256", "key=p521", "key=rsa2048"])
 def test_a_chain_in_the_wrong_order(
-    command: list[str], files: Files, prefix: str, authority: str
+    program: list[str], files: Files, prefix: str, authority: str
 ) -> None:
     files.write("{ca}{mid}{server}", ca=authority)
-    done = check(command, files.settings(prefix))
+    done = check(program, files.settings(prefix))
     assert done.returncode == 2
     assert re.search(f"--{prefix}tls-cert: .* wrong order.* number 3 of 3", done.stderr)
 
@@ -208,27 +202,27 @@ def follow_advice(message: str, path: Path) -> None:
 
 @pytest.mark.parametrize("form", BINARY)
 def test_a_binary_file_is_named_and_can_be_converted(
-    command: list[str], files: Files, form: str
+    program: list[str], files: Files, form: str
 ) -> None:
     part, path = make_binary(files, form)
     for prefix in PREFIXES:
-        done = check(command, files.settings(prefix))
+        done = check(program, files.settings(prefix))
         assert done.returncode == 2
         assert re.search(f"--{prefix}tls-(client-)?{part}: .{path}. is ", done.stderr)
         assert BINARY[form][1] in done.stderr
     follow_advice(done.stderr, path)
-    assert check(command, files.settings("")).returncode == 0
+    assert check(program, files.settings("")).returncode == 0
 
 
-def test_a_file_with_another_kind_of_block(command: list[str], files: Files) -> None:
+def test_a_file_with_another_kind_of_block(program: list[str], files: Files) -> None:
     files.key.write_text(files.cert.read_text())
-    assert "no private key, only a CERTIFICATE" in check(command, files.settings("")).stderr
+    assert "no private key, only a CERTIFICATE" in check(program, files.settings("")).stderr
     files.write("{server:key}")
-    assert "no certificate, only a PRIVATE KEY" in check(command, files.settings("")).stderr
+    assert "no certificate, only a PRIVATE KEY" in check(program, files.settings("")).stderr
 
 
-def test_a_reload_names_the_same_causes(command: list[str], files: Files) -> None:
-    with server_of(command, files.settings("")) as server:
+def test_a_reload_names_the_same_causes(program: list[str], files: Files) -> None:
+    with server_of(program, files.settings("")) as server:
         files.write("{mid}{server}")
         reload_until(server, "reload_failed.*wrong order")
         files.write()
@@ -237,12 +231,12 @@ def test_a_reload_names_the_same_causes(command: list[str], files: Files) -> Non
 
 
 @pytest.fixture
-def admin_words(command: list[str], files: Files, tmp_path: Path) -> Iterator[list[str]]:
+def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[list[str]]:
     """The words with which `ticketing-admin` presents `files` to a server that has a copy."""
     settings = files.settings("admin-")
     for name in ("admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"):
         settings[name] = str(shutil.copy(settings[name], tmp_path))
-    with server_of(command, settings) as server:
+    with server_of(program, settings) as server:
         yield [
             f"--address={server.values('admin-listen')[0]}", "--tls-name=localhost",
             f"--tls-ca={settings['admin-tls-client-ca']}", f"--tls-cert={files.cert}",
@@ -251,7 +245,7 @@ def admin_words(command: list[str], files: Files, tmp_path: Path) -> Iterator[li
 
 
 def test_the_admin_command_explains_its_own_certificate(
-    admin_words: list[str], files: Files, capsys: Capture
+    admin_words: list[str], files: Files, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert admin(admin_words) == 0
     files.cert.write_text("{mid}{server}".format_map(files.made))
@@ -265,8 +259,11 @@ def test_the_admin_command_explains_its_own_certificate(
     assert re.search("--tls-key: .* does not belong to", capsys.readouterr().err)
 
 
+@starts_none
 @pytest.mark.parametrize("form", BINARY)
-def test_the_admin_command_names_a_binary_file(files: Files, form: str, capsys: Capture) -> None:
+def test_the_admin_command_names_a_binary_file(
+    files: Files, form: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     part, path = make_binary(files, form)
     words = [f"--tls-ca={files.ca}", f"--tls-cert={files.cert}", f"--tls-key={files.key}"]
     assert admin([f"--address=127.0.0.1:{free_ports(1)[0]}", *words, "status"]) == 2

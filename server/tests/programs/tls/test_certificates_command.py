@@ -12,11 +12,13 @@ from cryptography.x509.verification import PolicyBuilder, Store
 from ticketing_server import certificates
 from ticketing_server.authority import load_authority
 
-pytestmark = pytest.mark.slow
+from tests.programs.marks import starts_both
+
+pytestmark = [pytest.mark.slow, starts_both]
 
 
-def make(program: str, folder: Path, *words: str) -> tuple[int, str]:
-    command = [program, "certificates", str(folder), *words]
+def make(program: list[str], folder: Path, *words: str) -> tuple[int, str]:
+    command = [*program, "certificates", str(folder), *words]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     return done.returncode, done.stderr
 
@@ -37,7 +39,7 @@ def contents(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
-def test_the_files_are_like_those_of_the_reference(program: str, tmp_path: Path) -> None:
+def test_the_files_are_like_those_of_the_reference(program: list[str], tmp_path: Path) -> None:
     own, reference = tmp_path / "new/own", tmp_path / "reference"
     hosts = ["--host", "a.example, 2001:db8::1", "--host=192.0.2.1", "--host", "*.b.example"]
     assert make(program, own, *hosts) == (0, "")
@@ -57,7 +59,9 @@ def test_the_files_are_like_those_of_the_reference(program: str, tmp_path: Path)
         assert facts(own, stem) == facts(reference, stem)
 
 
-def test_each_program_renews_the_certificates_of_the_other(program: str, tmp_path: Path) -> None:
+def test_each_program_renews_the_certificates_of_the_other(
+    program: list[str], tmp_path: Path
+) -> None:
     certificates.run([str(tmp_path), "--host=a.example"])
     authority = read(tmp_path, "ca")
     (tmp_path / "server.key").chmod(0o640)
@@ -71,7 +75,7 @@ def test_each_program_renews_the_certificates_of_the_other(program: str, tmp_pat
     verify(tmp_path / "own", x509.DNSName("b.example"))
 
 
-def test_a_refusal_names_its_cause_and_changes_nothing(program: str, tmp_path: Path) -> None:
+def test_a_refusal_names_its_cause_and_changes_nothing(program: list[str], tmp_path: Path) -> None:
     def refusal(*words: str) -> str:
         before = contents(tmp_path)
         code, text = make(program, tmp_path, *words)

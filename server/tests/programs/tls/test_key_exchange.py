@@ -2,35 +2,34 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ServerProcess, make_certificates
+from ticketing_server.testing import make_certificates
 
-pytestmark = pytest.mark.slow
+from tests.patience import WAIT_S
+from tests.programs.marks import only_ticketingd
+from tests.programs.servers import Server
 
-WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+pytestmark = [pytest.mark.slow, only_ticketingd("OpenSSL chooses for the Python server.")]
+
 ALERT_RECORD, ALERT_BYTES = 21, 7
 
 
 @pytest.fixture
-def server(program: str, tmp_path: Path) -> Iterator[ServerProcess]:
+def server(tmp_path: Path) -> Iterator[Server]:
     files = make_certificates(tmp_path)
     settings = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
-    with closing(ServerProcess(**settings)) as made:
-        made.program = [program]
-        made.start()
+    with Server(**settings) as made:
         yield made
 
 
-def shake_hands(server: ServerProcess, version: str, groups: str) -> tuple[int, str]:
+def shake_hands(server: Server, version: str, groups: str) -> tuple[int, str]:
     """Return the exit code and trace of a client that sends a key share for its first group."""
     if shutil.which("openssl") is None:
         pytest.skip("openssl is missing, and Python can't offer a list of groups")
@@ -58,7 +57,7 @@ def shake_hands(server: ServerProcess, version: str, groups: str) -> tuple[int, 
     ],
 )
 def test_p_384_is_only_for_clients_that_offer_nothing_cheaper(
-    server: ServerProcess, version: str, groups: str, chosen: str, hellos: int
+    server: Server, version: str, groups: str, chosen: str, hellos: int
 ) -> None:
     code, trace = shake_hands(server, version, groups)
     assert code == 0, trace
@@ -66,12 +65,12 @@ def test_p_384_is_only_for_clients_that_offer_nothing_cheaper(
     assert re.findall(r"Temp Key: (?:ECDH, )?(\w+)", trace) == [chosen]
 
 
-def test_a_client_without_a_common_group_gets_an_alert(server: ServerProcess) -> None:
+def test_a_client_without_a_common_group_gets_an_alert(server: Server) -> None:
     _, trace = shake_hands(server, "tls1_3", "P-521")
     assert re.search("<<< .* fatal handshake_failure", trace)
 
 
-def test_a_client_without_tls_gets_an_alert_and_no_greeting(server: ServerProcess) -> None:
+def test_a_client_without_tls_gets_an_alert_and_no_greeting(server: Server) -> None:
     with socket.create_connection(server.address, WAIT_S) as plain:
         plain.sendall(b"GET / HTTP/1.0\r\n\r\n")
         with plain.makefile("rb") as stream:

@@ -13,16 +13,18 @@ import socket
 import ssl
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from statistics import median
 
 import pytest
-from ticketing_server.testing import ServerProcess, make_certificates
+from ticketing_server.testing import make_certificates
+
+from tests.patience import WAIT_S
+from tests.programs.servers import PYTHON, Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="epoll shows the order of answers")
 
-WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 CROWD = 200
 
 
@@ -55,15 +57,31 @@ class Peer:
             return bool(self.socket.recv(1))
         return False
 
+    def greeting(self) -> bytes:
+        """Finish the handshake, and return what the server says first."""
+        while True:
+            with suppress(ssl.SSLWantReadError):
+                return self._tls.read()
+            self.send()
+            assert self._input.write(self.socket.recv(65_536)), "the server closed the connection"
+
+    def close(self) -> None:
+        self.socket.close()
+
+
+def trusting(ca: Path) -> ssl.SSLContext:
+    trust = ssl.create_default_context(cafile=ca)
+    # With the system's groups, the first answer might be a HelloRetryRequest.
+    trust.set_ecdh_curve("prime256v1")
+    return trust
+
 
 class Stage:
     """A server with TLS, and its clients."""
 
-    def __init__(self, server: ServerProcess, ca: Path, stack: ExitStack) -> None:
+    def __init__(self, server: Server, ca: Path, stack: ExitStack) -> None:
         self.server, self._stack = server, stack
-        self._trust = ssl.create_default_context(cafile=ca)
-        # With the system's groups, the first answer might be a HelloRetryRequest.
-        self._trust.set_ecdh_curve("prime256v1")
+        self._trust = trusting(ca)
 
     def connect(self, count: int) -> list[Peer]:
         peers = [Peer(self.server.address, self._trust) for _ in range(count)]
@@ -101,17 +119,17 @@ class Stage:
         return answered
 
 
-@pytest.fixture(params=["asyncio", "uvloop", pytest.param("ticketingd", marks=pytest.mark.slow)])
-def stage(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Stage]:
+@pytest.fixture(params=["usual loop", "asyncio"])
+def stage(
+    request: pytest.FixtureRequest, program: list[str], stack: ExitStack, tmp_path: Path
+) -> Stage:
     files = make_certificates(tmp_path)
     settings = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
-    if request.param != "ticketingd":
+    if request.param == "asyncio":
+        if program != PYTHON:
+            pytest.skip("ticketingd has one event loop")
         settings["loop"] = request.param
-    with closing(ServerProcess(**settings)) as server, ExitStack() as stack:
-        if request.param == "ticketingd":
-            server.program = [request.getfixturevalue("program")]
-        server.start()
-        yield Stage(server, files.ca, stack)
+    return Stage(stack.enter_context(Server(**settings)), files.ca, stack)
 
 
 @pytest.mark.parametrize("is_accepted", [True, False], ids=["accepted", "in the backlog"])

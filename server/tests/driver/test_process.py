@@ -1,0 +1,68 @@
+"""Tests the limit on open files, and what the garbage collector may skip."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import resource
+import subprocess
+import sys
+
+import pytest
+import uvloop
+from ticketing_server.driver import process as service
+from ticketing_server.protocol.limits import Limits
+
+from tests.patience import WAIT_S
+
+
+class TestFileLimit:
+    def test_is_raised_as_far_as_the_system_lets_it(self) -> None:
+        script = (
+            "import resource; from ticketing_server.driver import process as service;"
+            " from ticketing_server.protocol.limits import Limits;"
+            " resource.setrlimit(resource.RLIMIT_NOFILE, (64, resource.getrlimit(7)[1]));"
+            " text = service.raise_file_limit(Limits(connections=100));"
+            " print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], text)"
+        )
+        assert resource.RLIMIT_NOFILE == 7
+        done = subprocess.run(
+            [sys.executable, "-c", script],
+            capture_output=True,
+            text=True,
+            timeout=WAIT_S,
+            check=True,
+        )
+        needed = service.files_needed(Limits(connections=100))
+        assert done.stdout == f"{needed} \n"
+
+    def test_says_so_where_it_can_t_be(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        def refuse(which: int, limits: tuple[int, int]) -> None:
+            if max(limits) > 1_024:
+                raise ValueError("not allowed")
+
+        monkeypatch.setattr(resource, "getrlimit", lambda which: (256, 1_024))
+        monkeypatch.setattr(resource, "setrlimit", refuse)
+        text = service.raise_file_limit(Limits(connections=5_000))
+        assert text.startswith("--max-connections 5000 needs at least 5256 open files ")
+        assert "the system allows only 1024: raise LimitNOFILE" in text
+
+
+def test_what_a_full_collection_finds_alive_is_not_looked_at_again() -> None:
+    try:
+        service.freeze_what_stays("stop", {"generation": 1})
+        service.freeze_what_stays("start", {"generation": 2})
+        assert gc.get_freeze_count() == 0
+        service.freeze_what_stays("stop", {"generation": 2})
+        assert gc.get_freeze_count() > 1_000
+    finally:
+        gc.unfreeze()
+
+
+def test_only_a_loop_that_leaves_no_cycles_is_trusted_with_that() -> None:
+    for make, trusted in ((asyncio.new_event_loop, False), (uvloop.new_event_loop, True)):
+        loop = make()
+        try:
+            assert service.leaves_no_cycles(loop) is trusted
+        finally:
+            loop.close()

@@ -1,0 +1,98 @@
+"""Tests the admin command with wrong words, and with servers that are silent or die."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from pathlib import Path
+
+import pytest
+from ticketing_server.admin.cli.errors import DIRECTORY, NO_ANSWER, USAGE
+
+from tests.programs.admin_tool import admin, refusal
+from tests.programs.marks import starts_none
+
+pytestmark = starts_none
+
+
+def test_wrong_words_are_one_line() -> None:
+    assert refusal(USAGE).startswith("the following arguments are required: COMMAND; try:")
+    assert "invalid choice: 'statu'" in refusal(USAGE, "statu")
+    assert refusal(USAGE, "force-release", "k", "-5").endswith(
+        "; try: ticketing-admin force-release --help"
+    )
+    assert refusal(USAGE, "status", "--timeout", "soon") == (
+        "argument --timeout: must be a duration with its unit (ms, s, m, h, d) (got 'soon'); try:"
+        " ticketing-admin status --help"
+    )
+    assert "(got 'here': " in refusal(USAGE, "status", "--address", "here")
+
+
+def test_a_server_that_does_not_answer_is_given_up() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        where = f"127.0.0.1:{silent.getsockname()[1]}"
+        text = refusal(NO_ANSWER, "status", "--address", where, "--timeout", "200ms")
+        assert text == (
+            f"{where} did not answer within 0.2 s; the server may be suspended or busy; try:"
+            " --timeout 60s"
+        )
+
+
+def test_a_server_that_dies_during_a_call() -> None:
+    def die_after_the_request(listener: socket.socket) -> None:
+        with listener:
+            listener.accept()[0].close()  # The first connection tries the Connect protocol.
+            connection, _ = listener.accept()
+        with connection:
+            connection.sendall(b"\0\0\0\4\0\0\0\0\0")  # An empty HTTP/2 SETTINGS frame.
+            received = b""
+            while b"/Drain" not in received and (data := connection.recv(4096)):
+                received += data
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    where = f"127.0.0.1:{listener.getsockname()[1]}"
+    dying = threading.Thread(target=die_after_the_request, args=(listener,), daemon=True)
+    dying.start()
+    assert refusal(NO_ANSWER, "drain", "--address", where) == (
+        f"{where} went away before it finished answering, so the command may or may not have"
+        " taken effect; check the server's log"
+    )
+    dying.join()
+
+
+def test_an_empty_prefix_is_refused() -> None:
+    assert "1 to 128 bytes of a key" in refusal(USAGE, "release-prefix", "", "--yes")
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "said"),
+    [
+        ([], 4, "is not a data directory"),
+        (["--slots", "1"], 2, "--slots must be 3 or 5"),
+        (["--slot", "3"], 2, "--slot must be lower"),
+    ],
+)
+def test_grow_refuses_bad_input_and_touches_nothing(
+    words: list[str], code: int, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert admin(["grow", "--data-dir", str(tmp_path), *words]) == code
+    assert said in capsys.readouterr().err
+    assert not any(tmp_path.iterdir())
+
+
+def test_tokens_must_still_fit_a_signed_column(capsys: pytest.CaptureFixture[str]) -> None:
+    assert admin(["recover", "--data-dir", "d", "--tokens-above", str((1 << 63) - 1)]) == 2
+    assert "--tokens-above: must be a token from 0 to" in capsys.readouterr().err
+
+
+def test_what_is_no_backup_is_refused(tmp_path: Path) -> None:
+    path, to = tmp_path / "backup", str(tmp_path / "to")
+    words = ("restore", "--snapshot", str(path), "--data-dir", to)
+    beginning = f"--snapshot must be a file from `ticketing-admin snapshot` (got {str(path)!a}"
+    missing = refusal(USAGE, *words)
+    assert missing == f"--snapshot: {str(path)!a} can't be read: No such file or directory"
+    path.write_bytes(b"something else")
+    other = refusal(DIRECTORY, *words)
+    assert other.startswith(beginning)
+    assert other.endswith("header doesn't match)")
+    assert not Path(to).exists()

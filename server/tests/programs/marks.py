@@ -1,0 +1,19 @@
+"""Says why a test doesn't run against both programs, or is slow with one of them."""
+
+from __future__ import annotations
+
+import pytest
+
+PYTHON_NAME, TICKETINGD_NAME = "ticketing-server", "ticketingd"
+
+
+def only_python(why: str) -> pytest.MarkDecorator:
+    return pytest.mark.only(PYTHON_NAME, why)
+
+
+def only_ticketingd(why: str) -> pytest.MarkDecorator:
+    return pytest.mark.only(TICKETINGD_NAME, why)
+
+
+starts_both = only_ticketingd("It starts the Python server beside the program.")
+starts_none = only_python("It starts no server.")
