@@ -26,6 +26,8 @@ TYPED = (
     "server/fuzz",
 )
 PACKAGES_WITH_PYTEST = {"server": "server", "python": "clients/python", "spec": "spec"}
+PROGRAMS = "server/tests/programs"
+"""The tests that treat a server as a black box. Each runs against both servers."""
 CI_SUITES = ("vectors", "identity", "mixed")
 OTHER_SUITES = ("behaviour", "faults", "hostile")
 CI_DAEMON_CASES = (
@@ -168,10 +170,11 @@ class Levels:
     table: Mapping[str, str]
 
     def tests(self) -> Iterator[Part]:
-        """The unit, model and scenario tests of the server, both tables and every client."""
-        for name, folder in PACKAGES_WITH_PYTEST.items():
-            part = self._pytest(f"tests/{name}", f"{folder}/tests", "-m", "not slow")
-            yield _with_rust_node(part) if name == "server" else part
+        """The unit, model and scenario tests of both servers and every client."""
+        yield from self._packages_tests("tests", "not slow")
+        crates = ("-pticketing-table", "-pticketing-node", "-pticketingd")
+        command = ("cargo", "test", ENGINE_MANIFEST, "--locked", "--profile=checked", *crates)
+        yield Part("tests/ticketingd", [command], has_tests=True, missing=lacks("cargo"))
         yield from task_parts("tests")
 
     def lint(self) -> Iterator[Part]:
@@ -213,7 +216,7 @@ class Levels:
         # Each worker starts its own adapters, which is most of the work in a short run.
         workers = f"-n{SLOTS}"
         yield harness("conformance/bytes", workers, *(f"--suite={suite}" for suite in CI_SUITES))
-        yield self._server_suite()
+        yield from self._servers()
         cases = (f"--case={case}" for case in CI_DAEMON_CASES)
         yield _after_daemon(harness("conformance/share", f"--daemon={DAEMON}", workers, *cases))
         yield replace(_sweep("sweep/few", *(f"--case={it}" for it in CI_SWEEP_CASES)), slots=1)
@@ -230,7 +233,7 @@ class Levels:
         """Everything except `bugs`, the soak tests and the benchmarks."""
         # The parts that need all clients can only follow one another, so they start first.
         yield from self._with_all_clients()
-        rest = [*self._slow(), self._server_suite(), *self.tests(), *self._quick()]
+        rest = [*self._slow(), *self._servers(), *self.tests(), *self._quick()]
         yield from (part for part in rest if part.name not in IN_OTHER_PARTS)
 
     def bugs(self) -> Iterator[Part]:
@@ -254,8 +257,10 @@ class Levels:
         yield replace(harness("conformance/all"), slots=SLOTS)
         yield replace(harness("cluster/all", "--suite=cluster"), slots=SLOTS)
         yield _with_native_nodes("cluster/native", "--suite=cluster")
-        for kind in KINDS:
-            yield _with_native_nodes(f"cluster/{kind}-leads", "--suite=cluster", f"--leader={kind}")
+        # Each case has now run with each kind of leader, so it needs only one mixed cluster.
+        for number, kind in enumerate(KINDS, 1):
+            options = ("--suite=cluster", f"--leader={kind}", f"--share={number}/{len(KINDS)}")
+            yield _with_native_nodes(f"cluster/{kind}-leads", *options)
         daemon = f"--daemon={DAEMON}"
         suites = (f"--suite={suite}" for suite in ("identity", "mixed", *OTHER_SUITES))
         clients = harness("conformance/ticketingd-clients", daemon, "--with-server", *suites)
@@ -277,9 +282,21 @@ class Levels:
         yield Part("spec", [*spec, python("tools.daemon_settings")], CHECK_ONLY)
         yield Part("links", [python("tools.site")], CHECK_ONLY)
 
-    def _server_suite(self) -> Part:
+    def _servers(self) -> Iterator[Part]:
+        """The server suite, and the quick tests of both programs."""
+        # These tests mostly wait for a process, so they take more workers.
+        words = (f"-n{SLOTS}", PROGRAMS, "-m", "not slow")
+        yield self._pytest("programs/quick", *words)
         part = replace(harness("conformance/compiled", "--suite=server"), builds=frozenset())
-        return replace(part, environment=self.table, slots=1, missing=self._lacks_table())
+        yield replace(part, environment=self.table, slots=1, missing=self._lacks_table())
+        part = harness("conformance/ticketingd", f"--daemon={DAEMON}", "--suite=server")
+        yield replace(_after_daemon(part), builds=frozenset(), slots=1)
+
+    def _packages_tests(self, level: str, marks: str) -> Iterator[Part]:
+        for name, folder in PACKAGES_WITH_PYTEST.items():
+            words = (f"{folder}/tests", f"--ignore={PROGRAMS}", "-m", marks)
+            part = self._pytest(f"{level}/{name}", *words)
+            yield _with_rust_node(part) if name == "server" else part
 
     def _slow(self) -> Iterator[Part]:
         # The runbooks mostly wait for timeouts and alerts, so they take little of the machine.
@@ -289,21 +306,12 @@ class Levels:
         for node in ("native", "mixed"):
             yield _rust_simulation(f"sim/{node}-nodes", (f"--node={node}",))
         yield self._pytest("slow/installs", *INSTALLS)
-        for name, folder in PACKAGES_WITH_PYTEST.items():
-            part = self._pytest(f"slow/{name}", f"{folder}/tests", "-m", "slow")
-            yield _with_rust_node(part) if name == "server" else part
+        yield self._pytest("programs/slow", PROGRAMS, "-m", "slow")
+        yield from self._packages_tests("slow", "slow")
         yield self._pytest("slow/conformance", "conformance/tests")
         no_installs = [f"--deselect={test}" for test in INSTALLS]
         yield self._pytest("slow/deploy", "deploy/tests", *no_installs)
         yield self._pytest("slow/docs", "docs/tests", f"--ignore-glob={RUNBOOKS}", *no_installs)
-        server_suite = harness("conformance/ticketingd", f"--daemon={DAEMON}", "--suite=server")
-        yield replace(_after_daemon(server_suite), builds=frozenset())
-        tested = ("-pticketing-table", "-pticketing-node", "-pticketingd")
-        commands = [
-            ("cargo", "test", ENGINE_MANIFEST, "--profile=checked", *tested),
-            pytest("server/engine/ticketingd/tests"),
-        ]
-        yield _after_daemon(Part("slow/ticketingd", commands, slots=CORES, has_tests=True))
         for name in sorted(CLIENTS):
             command = pytest(f"{QUICKSTARTS}::test_the_quickstart_of_a_language[{name}]")
             yield Part(f"quickstart/{name}", [command], builds=frozenset([name]), has_tests=True)

@@ -1,6 +1,6 @@
 """Tests that a timeout counts only the time in which the server ran and read (REQ-SILENCE-CLOSE).
 
-`ticketingd/tests/test_frozen_server.py` stops real processes.
+`programs/clients/test_frozen_server.py` stops real processes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tests the queue of new TLS connections. `ticketingd/tests/test_tls_crowd.py` tests its order."""
+"""Tests the queue of new TLS connections. `programs/tls/test_tls_crowd.py` tests its order."""
 
 from __future__ import annotations
 
