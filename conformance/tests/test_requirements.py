@@ -31,7 +31,9 @@ def test_lines_that_say_too_much_are_faults():
     assert "stale" in stale
     (unknown,) = coverage_faults([SHOULD], set(), {"REQ-A-NONE": "elsewhere"})
     assert "not a requirement of the spec" in unknown
-    (gone,) = coverage_faults([MUST], set(), {"REQ-A-ONE": "server/tests/protocol/test_auth.py::test_gone"})
+    (gone,) = coverage_faults(
+        [MUST], set(), {"REQ-A-ONE": "server/tests/protocol/test_auth.py::test_gone"}
+    )
     assert "there is no" in gone
 
 

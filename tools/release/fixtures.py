@@ -207,7 +207,7 @@ def run_beside_copy(cluster: ClusterProcesses, copy: Path, settings: dict[str, A
     cluster.start()
     cluster.leader(unanimous=True)
     nodes = (f"{node.values('peer')[0]}/{node.values('listen')[0]}" for node in cluster.nodes)
-    place = {"cluster": ",".join(nodes), "slot": "0", "peer_listen": "127.0.0.1:0"}
+    place: dict[str, Any] = {"cluster": ",".join(nodes), "slot": "0", "peer_listen": "127.0.0.1:0"}
     with closing(ServerProcess(data_dir=str(copy), **place, **settings)) as second:
         second.begin()
         assert second.wait() == 4
@@ -228,10 +228,10 @@ def main(work: Path, commit: str, program: str = "") -> None:
     """Write a release's fixtures, using `work` for the servers' directories."""
     fixtures = FIXTURES / (f"{commit}-ticketingd" if program else commit)
     fixtures.mkdir()
-    settings = SETTINGS | access_settings(commit, work)
+    settings: dict[str, Any] = SETTINGS | access_settings(commit, work)
     expected: dict[str, Any] = {}
     if program:
-        ServerProcess.command = staticmethod(lambda: [program])
+        ServerProcess.command = staticmethod(lambda: [program])  # type: ignore[method-assign]
         del settings["engine"]
     else:
         expected["names"] = released_names.collect()
