@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import argparse
+import compileall
 import sys
 from collections.abc import Sequence
 
 from ticketing_conformance.share import names_in, share_of
 
-from tools.checks.levels import LEVELS, Levels
+from tools.checks.levels import LEVELS, TYPED, Levels
 from tools.checks.runner import Part, Runner
-from tools.environments import WORK, table_folder
+from tools.environments import ROOT, WORK, table_folder
 
 
 def is_named(part: Part, names: Sequence[str]) -> bool:
@@ -59,6 +60,9 @@ def main(arguments: list[str]) -> int:
     if options.list:
         print(*(part.name for part in parts), sep="\n")
         return 0
+    # With PYTHONDONTWRITEBYTECODE, each of a thousand servers would compile its modules again.
+    for sources in TYPED:
+        compileall.compile_dir(ROOT / sources, quiet=2)
     return Runner(WORK / "logs", options.level).run(parts)
 
 

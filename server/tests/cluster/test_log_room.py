@@ -57,6 +57,7 @@ class Holder:
                 assert (name, fields["request_id"]) == ("extended", self.answered)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stalled", ["alone", "leader", "followers"])
 def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
     stalled: str, monkeypatch: pytest.MonkeyPatch

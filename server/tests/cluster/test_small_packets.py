@@ -97,6 +97,7 @@ def test_it_is_passed_over_in_later_elections_and_transfers() -> None:
         network.run(SECOND)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [3, 5])
 def test_leadership_changes_once_a_minute_if_every_link_is_broken(size: int) -> None:
     network = founded(size)

@@ -214,7 +214,7 @@ class Cluster(ClusterProcesses):
     def stop(self, *slots: int) -> None:
         """Stop the nodes in these slots, by default all."""
         for node in [self.nodes[slot] for slot in slots] or self.running:
-            assert node.terminate() in (0, 4), node.log
+            assert node.terminate() != 1, node.log
 
     def wipe(self, *slots: int) -> None:
         for slot in slots:

@@ -62,6 +62,7 @@ def test_sigterm_moves_the_lead_first(cluster: Cluster) -> None:
             eventually(lambda slot=leader: hears_leader(cluster, slot), "it is back")
 
 
+@pytest.mark.slow
 def test_an_empty_directory_joins_in_place_of_the_one_before(cluster: Cluster) -> None:
     with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
         client.acquire("held", lease=600.0)

@@ -18,12 +18,13 @@ from ticketing_server.raft.timing import Windows
 
 from tests.patience import WAIT_S, eventually
 from tests.programs.flood import acquire, cancel, flooder, long_keys, memory_bytes
-from tests.programs.marks import starts_both
+from tests.programs.marks import only_python
+from tests.programs.servers import ticketingd
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="it reads memory use from /proc"),
-    starts_both,
+    only_python("It starts ticketingd beside the program."),
 ]
 
 MIB = 1 << 20
@@ -77,10 +78,10 @@ def watch(cluster: Cluster, floods: list[Future[None]]) -> int:
         time.sleep(0.1)
 
 
-def test_python_followers_stay_small_and_end_with_the_leaders_checksum(program: list[str]) -> None:
+def test_python_followers_stay_small_and_end_with_the_leaders_checksum() -> None:
     plan = Plan(
         slots=5,
-        program=tuple(program),
+        program=tuple(ticketingd()),
         program_of=dict.fromkeys(FOLLOWERS, ()),
         flags_of=dict.fromkeys(FOLLOWERS, ("--engine=python",)),
         leader=NATIVE,

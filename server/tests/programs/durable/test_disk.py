@@ -53,6 +53,7 @@ def test_nothing_is_answered_before_it_is_on_disk(tmp_path: Path) -> None:
         wait_until_ready(server)
 
 
+@pytest.mark.slow
 @only_ticketingd("tests/driver has the Python server's test.")
 def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(tmp_path: Path) -> None:
     with durable(tmp_path) as server, PlainClient(server.address) as client:
@@ -93,6 +94,7 @@ def grow_until_snapshot(server: Server, path: Path) -> Path:
     return file
 
 
+@pytest.mark.slow
 @starts_both
 @pytest.mark.parametrize("is_large", [False, True], ids=["small", "large"])
 def test_a_snapshot_replaces_the_log(is_large: bool, program: list[str], tmp_path: Path) -> None:
@@ -115,6 +117,7 @@ def test_a_snapshot_replaces_the_log(is_large: bool, program: list[str], tmp_pat
             assert gauge(server, "tickets") == 3 + is_large * LARGE_TABLE_SETS
 
 
+@pytest.mark.slow
 @only_ticketingd("tests/driver has the Python server's test.")
 def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path) -> None:
     with durable(tmp_path) as server:

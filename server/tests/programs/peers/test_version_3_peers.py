@@ -36,6 +36,7 @@ def test_a_peer_that_listens_for_version_3(tmp_path: Path) -> None:
     assert_only_about_slot_2(warnings_beside(peer, tmp_path))
 
 
+@pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54", "31feb5d3"], indirect=True)
 def test_a_released_peer_does_not_say(old_program: list[str], tmp_path: Path) -> None:
     assert_only_about_slot_2(warnings_beside(old_program, tmp_path))
 

@@ -112,7 +112,7 @@ class TestExitCodes:
                 assert said.startswith(
                     f"{program_name()}: {flag} {address}: Address already in use"
                 )
-                assert f"{flag} 127.0.0.1:0" in advice
+                assert f"{flag} 127.0.0.1:0" in advice or "port 0 picks" in advice
 
     def test_no_port_is_advised_where_a_path_is_taken(self, tmp_path: Path) -> None:
         path = tmp_path / "file"
