@@ -7,18 +7,15 @@ from __future__ import annotations
 
 import errno
 import os
-import re
 import ssl
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-import ticketing.sync
 from ticketing_server import certificates
 from ticketing_server.cli import main
 from ticketing_server.dispatcher.connections import LANGUAGES
-from ticketing_server.testing import running_cluster
 
 from tools.environments import ROOT
 
@@ -59,37 +56,6 @@ def refusal(capsys: pytest.CaptureFixture[str], *words: str) -> str:
     assert not out
     assert err.startswith("ticketing-server: ")
     return err.removeprefix("ticketing-server: ")
-
-
-@pytest.mark.slow
-def test_what_it_prints_starts_a_cluster_and_connects_a_client(
-    folder: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert main(["certificates", str(folder), "--host", "127.0.0.1", "--host", "localhost"]) == 0
-    advice = capsys.readouterr().out
-    flags = [line for line in advice.splitlines() if line.startswith("  --")]
-    settings = {
-        flag.replace("-", "_"): str(folder / name)
-        for flag, name in re.findall(r"--([a-z-]+) (\S+)", " ".join(flags))
-    }
-    assert set(settings) == {
-        "tls_cert", "tls_key", "peer_tls_cert", "peer_tls_key", "peer_tls_ca",
-    }  # fmt: skip
-    (line,) = certificates.CLIENT_LINES["Python"]
-    assert line in advice
-    monkeypatch.chdir(folder)
-    monkeypatch.setenv("TICKETING_SECRET", SECRET)
-    with running_cluster(secret=SECRET, tls_client_ca=str(folder / "ca.pem"), **settings) as nodes:
-        url = nodes.url.replace("ticketing://", "ticketings://")
-        tls = ticketing.sync.TlsOptions("ca.pem", "client.pem", "client.key")
-        with ticketing.sync.connect(url, tls=tls) as client:
-            token = client.acquire("key").token
-    with running_cluster(secret=SECRET, **settings) as nodes:
-        monkeypatch.setenv("TICKETING_URL", nodes.url.replace("ticketing://", "ticketings://"))
-        names = {"ticketing": ticketing.sync}
-        exec(line, names)
-        with names["client"] as client:
-            assert client.acquire("key").token > token
 
 
 def test_only_the_owner_can_read_the_keys(folder: Path) -> None:

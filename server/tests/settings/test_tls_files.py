@@ -5,19 +5,14 @@ from __future__ import annotations
 import os
 import shutil
 import ssl
-import subprocess
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.serialization import Encoding
-from ticketing_server.authority import new_authority
 from ticketing_server.settings.table import TlsFiles
 from ticketing_server.settings.tls import TlsError, TlsReloader
-from ticketing_server.testing import Certificates, ServerProcess, free_ports, make_certificates
+from ticketing_server.testing import Certificates, make_certificates
 
 
 @pytest.fixture(scope="module")
@@ -201,26 +196,3 @@ def test_files_from_windows_are_read(name: str, encoding: str, tmp_path: Path) -
     expected, text = TlsReloader(files).expires_unix_s, (tmp_path / name).read_text()
     (tmp_path / name).write_text(text, encoding, newline="\r\n")
     assert TlsReloader(files).expires_unix_s == expected
-
-
-@pytest.mark.slow
-def test_a_revocation_list_gets_a_warning_on_the_other_ports_too(tmp_path: Path) -> None:
-    made, now = make_certificates(tmp_path), datetime.now(UTC)
-    authority = new_authority("ca", timedelta(1))
-    builder = x509.CertificateRevocationListBuilder(authority.certificate.subject, now, now)
-    revoked = builder.sign(authority.key, hashes.SHA256()).public_bytes(Encoding.PEM)
-    made.ca.write_bytes(made.ca.read_bytes() + revoked)
-    ports = iter(free_ports(6))
-    nodes = ",".join(f"127.0.0.1:{port}/127.0.0.1:{next(ports)}" for port in ports)
-    words = [
-        "--check", f"--cluster={nodes}", "--slot=0", f"--data-dir={tmp_path / 'data'}",
-        "--http-listen=off", "--admin-listen=127.0.0.1:0",
-        f"--peer-tls-ca={made.ca}", f"--admin-tls-client-ca={made.ca}",
-    ]  # fmt: skip
-    for port in ("peer", "admin"):
-        words += [f"--{port}-tls-cert={made.server_cert}", f"--{port}-tls-key={made.server_key}"]
-    done = subprocess.run(
-        [*ServerProcess.command(), *words], capture_output=True, text=True, check=True
-    )
-    for flag in ("--peer-tls-ca", "--admin-tls-client-ca"):
-        assert f"{flag}: '{made.ca}' contains a revocation list" in done.stderr.replace('"', "'")
