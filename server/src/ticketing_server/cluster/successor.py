@@ -33,8 +33,9 @@ def stored_succession(opened: Opened) -> Succession:
             " the cluster that was replaced"
         )
         return NO_SUCCESSION
-    if succession is None or succession.cluster_id != opened.identity.cluster_id:
+    if succession is None:
         return NO_SUCCESSION
+    succession = succession.of_cluster(opened.identity.cluster_id)
     if not succession.pending or opened.snapshot_file is None:
         return succession
     # The first grant reaches the log before it reaches the file, so a crash may have come between.

@@ -32,6 +32,17 @@ class Succession(NamedTuple):
         ousted = self.ousted[max(0, len(self.ousted) + len(pending) - REPLACED_MAX) :]
         return Succession(successor, ousted, pending)
 
+    def of_cluster(self, cluster_id: bytes) -> Succession:
+        """Return what a stored record says about a node's cluster.
+
+        An interrupted `recover` leaves the record of a successor that was never created.
+        """
+        if self.cluster_id == cluster_id:
+            return self
+        if self.pending[-1:] == (cluster_id,) and (self.ousted or self.pending[:-1]):
+            return Succession(cluster_id, self.ousted, self.pending[:-1])
+        return NO_SUCCESSION
+
     def encode(self) -> bytes:
         """Return the form that is stored and sent to peers."""
         head = _HEAD.pack(self.cluster_id, len(self.ousted), len(self.pending))

@@ -23,7 +23,7 @@ use crate::storage::store::Opened;
 pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Succession, String>> {
     let Opened { store, restored, snapshot_file } = opened;
     let succession = match read_replaced(&**store.directory())? {
-        Some(Ok(succession)) if succession.cluster_id[..] == store.identity.cluster_id => succession,
+        Some(Ok(succession)) => succession.of_cluster(&store.identity.cluster_id),
         Some(Err(problem)) => {
             store.notes.push(format!(
                 "{}/{REPLACED_FILE} is damaged ({problem}), so this node can't stop the nodes of the cluster that was \
@@ -32,7 +32,7 @@ pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Successi
             ));
             Succession::default()
         }
-        _ => Succession::default(),
+        None => Succession::default(),
     };
     let Some(file) = snapshot_file.as_ref().filter(|_| !succession.pending.is_empty()) else {
         return Ok(Ok(succession));

@@ -25,6 +25,29 @@ impl Succession {
         }
     }
 
+    /// Return the record of a cluster that is recovered from a node with this record. The oldest predecessors are
+    /// forgotten, because the list must fit into a handshake frame.
+    pub fn followed_by(mut self, replaced: ClusterId, successor: ClusterId) -> Self {
+        self.pending.push(replaced);
+        self.pending.drain(..self.pending.len().saturating_sub(REPLACED_MAX));
+        self.ousted.drain(..(self.ousted.len() + self.pending.len()).saturating_sub(REPLACED_MAX));
+        Succession { cluster_id: successor, ..self }
+    }
+
+    /// Return what a stored record says about a node's cluster. An interrupted `recover` leaves the record of a
+    /// successor that was never created.
+    pub fn of_cluster(mut self, cluster_id: &[u8]) -> Self {
+        if self.cluster_id == cluster_id {
+            return self;
+        }
+        match self.pending.pop() {
+            Some(own) if own == cluster_id && self.ousted.len() + self.pending.len() > 0 => {
+                Succession { cluster_id: own, ..self }
+            }
+            _ => Succession::default(),
+        }
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let counts = [self.ousted.len() as u8, self.pending.len() as u8];
         [&self.cluster_id[..], &counts, self.ousted.as_flattened(), self.pending.as_flattened()].concat()
