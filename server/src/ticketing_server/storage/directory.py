@@ -12,9 +12,10 @@ from ticketing_server.protocol import formats_gen as formats
 
 START_EMPTY = (
     "If the other nodes have a leader, move this directory away and start with an empty one, on"
-    " this node only; it then copies their state. Never empty a majority of the nodes, or a server"
-    " without a cluster, because held keys would be granted again: use `ticketing-admin recover`"
-    " on an intact node, or `ticketing-admin restore`"
+    " this node only; it then copies their state. The admin command `set-aside` does that, even on"
+    " a mount point. Never empty a majority of the nodes, or a server without a cluster, because"
+    " held keys would be granted again: use the admin command `recover` on an intact node, or"
+    " `restore`"
 )
 """The advice for a directory that is beyond repair. Every node may give it at the same time."""
 KEEP_NEWER = (

@@ -25,12 +25,12 @@ REASONS = {
         f" {START_EMPTY}"
     ),
     REPLACED: (
-        "this node's cluster was replaced with `ticketing-admin recover`, and the new cluster is in"
+        "this node's cluster was replaced by the command `recover`, and the new cluster is in"
         " use. To let this node join that cluster, move its data directory away and start it again."
         f" The recovery can be undone if it was a mistake. {_undo(REPLACED, 'new')}"
     ),
     GAVE_WAY: (
-        "this node was recovered with `ticketing-admin recover`, but a node of the old cluster"
+        "this node was recovered with the command `recover`, but a node of the old cluster"
         " returned before the new cluster was in use, so this node gave way. If the old cluster has"
         " a leader, move this node's data directory away and start it again, so that it joins."
         f" Otherwise, the recovery can continue. {_undo(GAVE_WAY, 'old')}"

@@ -30,7 +30,9 @@ from ticketing_server.admin.cli.parsing import (
     TOKEN,
     TOKENS_ABOVE,
     data_dir,
+    path_or_stream,
 )
+from ticketing_server.admin.cli.set_aside import set_aside
 from ticketing_server.admin.cli.target import DEFAULT_ADDRESS, SECRET_FILE_ENV
 from ticketing_server.driver.log import escape
 from ticketing_server.settings import hints
@@ -190,7 +192,12 @@ def _add_online(add: _Add) -> None:
     )
     snapshot = add("snapshot", _online("snapshot"), "write a backup of a running node to a file")
     _add_common(snapshot)
-    snapshot.add_argument("file", type=PATH, metavar="FILE", help="a file that doesn't exist yet")
+    snapshot.add_argument(
+        "file",
+        type=path_or_stream,
+        metavar="FILE",
+        help="a file that doesn't exist yet, or - for standard output",
+    )
     drain = add("drain", _online("drain"), "shut a server down gracefully, like SIGTERM")
     _add_common(drain)
     for command in (release, releases, transfer, drain):
@@ -201,12 +208,19 @@ def _add_online(add: _Add) -> None:
 
 def _add_offline(add: _Add) -> None:
     restore = add("restore", offline.restore, "create a data directory from a backup")
-    restore.add_argument("--snapshot", type=PATH, required=True, metavar="FILE", help="the backup")
+    restore.add_argument(
+        "--snapshot",
+        type=path_or_stream,
+        required=True,
+        metavar="FILE",
+        help="the backup, or - for standard input",
+    )
     recover = add(
         "recover", offline.recover, "create a new cluster from one node after a majority is lost"
     )
     grow = add("grow", offline.grow, "make a stopped durable server the first node of a cluster")
-    for command in (restore, recover, grow):
+    aside = add("set-aside", set_aside, "empty a data directory without deleting anything")
+    for command in (restore, recover, grow, aside):
         command.add_argument(
             "--data-dir",
             type=data_dir,
@@ -233,9 +247,12 @@ def _add_offline(add: _Add) -> None:
             help="grant only tokens above N, which should be well above the highest token in use;"
             " without it, new tokens can be too low if a node's clock was ever fast",
         )
-    recover.add_argument(
-        "--yes", action="store_true", help="really do it, instead of only saying what would happen"
-    )
+    for command in (recover, aside):
+        command.add_argument(
+            "--yes",
+            action="store_true",
+            help="really do it, instead of only saying what would happen",
+        )
     for command in (restore, grow):
         command.add_argument(
             "--slot", type=SLOT, default=0, metavar="N", help="the node's slot (default 0)"

@@ -10,6 +10,7 @@ import json
 import os
 import shlex
 import stat
+import sys
 from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,6 +21,7 @@ from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE, AdminError
 from ticketing_server.cluster import founding, snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.driver.disk.opening import lock_directory, open_store
+from ticketing_server.protocol.formats_gen import SETTING_ASIDE_FILE
 from ticketing_server.protocol.limits import TOKEN_FLOOR_END
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
 from ticketing_server.raft.messages import Snapshot
@@ -141,6 +143,8 @@ def grow(options: Namespace) -> str:
 
 
 def _must_exist(path: Path) -> None:
+    if os.path.lexists(path / SETTING_ASIDE_FILE):
+        return  # Opening the directory gives the cause.
     try:
         (path / IDENTITY).stat()
     except (FileNotFoundError, NotADirectoryError):
@@ -215,23 +219,27 @@ def _replay(opened: Opened, path: Path) -> tuple[Snapshot, Replica]:
         ) from None
 
 
-def _read_backup(path: Path) -> tuple[Snapshot, Replica]:
+def _read_backup(path: Path | None) -> tuple[Snapshot, Replica]:
+    """Read a backup from a file, or from standard input if `path` is None."""
+    if path is None and sys.stdin.isatty():
+        raise AdminError("standard input is a terminal; redirect it from the backup", USAGE)
+    name = "standard input" if path is None else ascii(str(path))
     try:
-        data = path.read_bytes()
+        data = sys.stdin.buffer.read() if path is None else path.read_bytes()
     except OSError as error:
-        raise AdminError(f"--snapshot: {str(path)!a} {unreadable(path, error)}", USAGE) from None
+        raise AdminError(f"--snapshot: {name} {unreadable(path or Path(), error)}", USAGE) from None
     try:
         return snapshot_file.read(data)
     except ValueError as error:
         if snapshot_file.is_newer(data):
             raise AdminError(
-                f"--snapshot: {str(path)!a} is from a newer release; restore it with that release,"
-                " or use a backup from before the upgrade",
+                f"--snapshot: {name} is from a newer release; restore it with that release, or use"
+                " a backup from before the upgrade",
                 DIRECTORY,
             ) from None
         raise AdminError(
-            f"--snapshot must be a file from `ticketing-admin snapshot` (got {str(path)!a}:"
-            f" {error})",
+            f"--snapshot must be a file from `ticketing-admin snapshot` (got {name}:"
+            f" {error if data else 'it is empty'})",
             DIRECTORY,
         ) from None
 
@@ -239,13 +247,20 @@ def _read_backup(path: Path) -> tuple[Snapshot, Replica]:
 @contextmanager
 def _opened(path: Path) -> Iterator[Opened]:
     """Open and lock a data directory. Errors are raised as AdminError."""
-    try:
+    with explaining_errors(path):
         directory = lock_directory(path)
         try:
             yield open_store(directory)
         finally:
             directory.close()
             _keep_owner(path)
+
+
+@contextmanager
+def explaining_errors(path: Path) -> Iterator[None]:
+    """Raise the errors from a data directory as AdminError."""
+    try:
+        yield
     except UnusableDirectory as error:
         raise AdminError(str(error), DIRECTORY) from None
     except OSError as error:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import stat
+import sys
 from argparse import Namespace
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -16,8 +18,9 @@ from typing import IO, Any, TypeVar
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_server.admin.cli.calls import Calls
-from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, AdminError, NotFound
+from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, USAGE, AdminError, NotFound
 from ticketing_server.admin.cli.target import Target, target
+from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.log import readable
 
 PAGE_MAX = 5_000
@@ -146,22 +149,72 @@ def drain(options: Namespace) -> str:
 
 
 def snapshot(options: Namespace) -> str:
-    """Save a backup to a file, leaving no partial file behind on failure."""
-    path: Path = options.file
+    """Save a checked backup to a file or to standard output. A failure leaves no partial file."""
+    path: Path | None = options.file
     to = _patient(options, _SNAPSHOT_TIMEOUT_S)
+    if path is None:
+        state, size = _to_output(to)
+        text = _done(options, state, f"wrote {size} bytes to standard output", size=size)
+        print(text, end="", file=sys.stderr)
+        return ""
     with _refusing_disk(path):
-        if path.exists():
-            raise FileExistsError(0, "it already exists")
+        _refuse_if_taken(path)
         with Calls(to) as calls, _open_part(path) as file:
             part = Path(file.name)
             try:
-                state, size = _receive(calls, file.write)
+                state, data = _receive(calls)
+                file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
-                part.rename(path)
+                _publish(part, path)
             finally:
                 part.unlink(missing_ok=True)
+    size = len(data)
     return _done(options, state, f"wrote {size} bytes to {readable(str(path))}", size=size)
+
+
+def _to_output(to: Target) -> tuple[pb.AppliedState, int]:
+    if sys.stdout.isatty():
+        raise AdminError("standard output is a terminal; redirect it to a file or a pipe", USAGE)
+    with Calls(to) as calls:
+        state, data = _receive(calls)
+    try:
+        with open(sys.stdout.fileno(), "wb", closefd=False) as output:
+            output.write(data)
+            output.flush()
+            if stat.S_ISREG(os.fstat(output.fileno()).st_mode):
+                os.fsync(output.fileno())
+    except OSError as error:
+        raise AdminError(
+            f"standard output can't be written ({error.strerror}), so the backup is incomplete",
+            DISK,
+        ) from None
+    return state, len(data)
+
+
+def _refuse_if_taken(path: Path) -> None:
+    if os.path.lexists(path):
+        raise FileExistsError(0, "it already exists")
+
+
+def _publish(part: Path, path: Path) -> None:
+    """Give a file its name, unless another file has taken that name in the meantime."""
+    try:
+        os.link(part, path)
+    except OSError:
+        # Some file systems have no hard links.
+        _refuse_if_taken(path)
+        part.rename(path)
+    # A folder that may only be written to can't be opened, and neither can one on Windows.
+    with contextlib.suppress(PermissionError):
+        folder = os.open(path.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+        finally:
+            os.close(folder)
 
 
 def _open_part(path: Path) -> IO[bytes]:
@@ -178,18 +231,27 @@ def _patient(options: Namespace, timeout_s: float) -> Target:
     return to if hasattr(options, "timeout") else replace(to, timeout_s=timeout_s)
 
 
-def _receive(calls: Calls, write: Callable[[bytes], object]) -> tuple[pb.AppliedState, int]:
-    state, expected, size = pb.AppliedState(), 0, 0
+def _receive(calls: Calls) -> tuple[pb.AppliedState, bytes]:
+    """Fetch a backup, and check it."""
+    state, expected, parts = pb.AppliedState(), 0, []
     for answer in calls.take_snapshot():
         if answer.HasField("state"):
             state, expected = answer.state, answer.size
-        write(answer.data)
-        size += len(answer.data)
-    if not size or size != expected:
+        parts.append(answer.data)
+    data = b"".join(parts)
+    parts.clear()
+    if not data or len(data) != expected:
         raise AdminError(
-            f"only {size} of {expected} bytes arrived, so no file was written; try again", NO_ANSWER
+            f"only {len(data)} of {expected} bytes arrived, so no file was written; try again",
+            NO_ANSWER,
         )
-    return state, size
+    try:
+        snapshot_file.decode(data)
+    except ValueError as error:
+        raise AdminError(
+            f"the backup can't be used ({error}), so no file was written; try again", NO_ANSWER
+        ) from None
+    return state, data
 
 
 @contextlib.contextmanager

@@ -64,6 +64,11 @@ def data_dir(text: str) -> Path:
     return path
 
 
+def path_or_stream(text: str) -> Path | None:
+    """Parse the path of a backup. Return None for `-`, which means standard input or output."""
+    return None if trimmed(text) == "-" else PATH(text)
+
+
 def _slots(text: str) -> int:
     if text not in ("1", "3", "5"):
         raise ValueError

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from contextlib import closing
 from pathlib import Path
 
@@ -10,10 +11,12 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.disk.real_directory import LOCK, RealDirectory
 from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.driver.entropy import secret_numbers
+from ticketing_server.protocol.formats_gen import SETTING_ASIDE_FILE
 from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.raft.configuration import founding_version
 from ticketing_server.raft.messages import FOUND, NOOP, Entry
 from ticketing_server.raft.state import Restored
+from ticketing_server.settings import hints
 from ticketing_server.storage.directory import KEEP_NEWER, Directory, UnusableDirectory
 from ticketing_server.storage.identity import NAME as IDENTITY
 from ticketing_server.storage.store import Opened, Store
@@ -37,6 +40,12 @@ def open_store(directory: Directory) -> Opened:
                 f"data directory {directory.label} is from a newer release. {KEEP_NEWER}"
             )
 
+    if SETTING_ASIDE_FILE in directory.list():
+        raise UnusableDirectory(
+            f"data directory {directory.label} may lack files, because `set-aside` was interrupted."
+            f" To finish, run: {hints.program('ticketing-admin')} set-aside --data-dir"
+            f" {shlex.quote(directory.label)} --yes"
+        )
     return Store.open(directory, secret_numbers(), check=refuse_if_newer)
 
 
