@@ -151,7 +151,7 @@ impl Log {
             return;
         }
         let (time, level) = (humantime::format_rfc3339_millis((self.clock)()), level.name());
-        let show = if self.is_json { json_word } else { |word: &[u8]| escaped(word, |_, letter| is_hidden(letter)) };
+        let show = if self.is_json { json_word } else { defused };
         let text = text.split_whitespace().map(|word| show(word.as_bytes())).collect::<Vec<_>>().join(" ");
         let line = if self.is_json {
             let start = Object::new().with("time", time.to_string()).with("level", level).with("event", event);
@@ -193,7 +193,7 @@ fn escaped(data: &[u8], is_escaped: impl Fn(usize, char) -> bool) -> String {
 }
 
 /// Whether this is a control character or a direction mark.
-fn is_hidden(letter: char) -> bool {
+pub fn is_hidden(letter: char) -> bool {
     letter.is_control()
         || matches!(u32::from(letter), 0x61C | 0x200B | 0x200E | 0x200F | 0x2028..=0x202E | 0x2060..=0x206F | 0xFEFF)
 }
@@ -212,7 +212,13 @@ pub fn readable(key: &[u8]) -> String {
     })
 }
 
-fn json_word(data: &[u8]) -> String {
+/// Return text with its control characters, direction marks and invalid bytes written as `\xNN`.
+pub fn defused(data: &[u8]) -> String {
+    escaped(data, |_, letter| is_hidden(letter))
+}
+
+/// Return bytes as printable ASCII without spaces, quotes or backslashes. All others are written as `\xNN`.
+pub fn json_word(data: &[u8]) -> String {
     escaped(data, |_, letter| !letter.is_ascii_graphic() || "\"\\".contains(letter))
 }
 

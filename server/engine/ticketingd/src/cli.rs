@@ -19,7 +19,7 @@ use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
 use crate::settings::values::{show_duration, Address};
 use crate::settings::{self, Settings};
-use crate::{certificates, joined, VERSION};
+use crate::{certificates, joined, tool, VERSION};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
@@ -28,6 +28,7 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 const USAGE: &str = "\
 usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
+       ticketingd admin COMMAND ...
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
 Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
@@ -37,6 +38,7 @@ version 3, use ticketing-server.
 
   --check           test whether the server would start, then exit
   --print-settings  print every setting, its value and where the value comes from, then exit
+  admin             inspect, back up or recover a server; see ticketingd admin --help
   secret            create and print a random secret
   certificates      create certificates for TLS; see ticketingd certificates --help
   health            exit with 0 if the server at --http-listen is ready, and with 1 if it isn't
@@ -56,6 +58,9 @@ enum Action {
 }
 
 pub fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|word| word == "admin") {
+        return tool::main();
+    }
     signals::catch_reload();
     // A server whose state may be half changed could grant a key twice, so any panic stops it.
     std::panic::set_hook(Box::new(|panic| {
@@ -86,6 +91,10 @@ fn run() -> Result<(), Failure> {
             }
             Arg::Value(word) if word == "certificates" && std::env::args_os().nth(1).as_ref() == Some(&word) => {
                 return print(&certificates::run(&mut words)?);
+            }
+            Arg::Value(word) => {
+                let advice = word.to_str().and_then(tool::advice_for);
+                return Err(advice.map_or_else(|| Arg::Value(word).unexpected().into(), Failure::Settings));
             }
             _ => return Err(word.unexpected().into()),
         }

@@ -120,7 +120,7 @@ impl Guards {
     fn admit_action(&self, asker: &Asker, is_local: bool) -> Result<&str, Denial> {
         if !is_local {
             let text = "Actions from other machines need TLS, which this port doesn't offer. Put a proxy with TLS in \
-                        front of it on this machine, or use ticketing-admin.";
+                        front of it on this machine, or use ticketingd admin.";
             return deny(FORBIDDEN, text, None);
         }
         match self.console.as_ref().map_or(Ok(None), |guard| guard.admit(asker.authorization.as_deref())) {

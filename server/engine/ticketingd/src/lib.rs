@@ -19,6 +19,7 @@ pub mod http;
 mod metrics;
 pub mod settings;
 mod status;
+mod tool;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -237,7 +237,7 @@ SETTINGS: tuple[Setting, ...] = (
         "admin-listen",
         "off",
         "off, or addresses as host:port, [v6]:port or unix:/path",
-        "addresses for `ticketing-admin` (gRPC); if other machines can reach one, it needs TLS,"
+        "addresses for admin commands (gRPC); if other machines can reach one, it needs TLS,"
         " and a secret or client certificates",
         parse_addresses,
         f"127.0.0.1:{DEFAULT_ADMIN_PORT}",
@@ -245,7 +245,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     _file_setting(
         "admin-secret-file",
-        "secrets for `ticketing-admin` and for actions in the console, in the format of"
+        "secrets for admin commands and for actions in the console, in the format of"
         " --secret-file, each 16 to 1,024 printable ASCII characters without spaces; you can also"
         " put one into TICKETING_ADMIN_SECRET",
         "admin.secret",

@@ -1,4 +1,6 @@
-//! Builds the first snapshot of a cluster that begins with a pause.
+//! Builds the first snapshot of a cluster that begins with a pause or with an older one's state.
+
+use std::io;
 
 use ticketing_table::table::MS;
 
@@ -7,7 +9,11 @@ use super::snapshot_file;
 use crate::dispatcher::Limits;
 use crate::raft::configuration::Configuration;
 use crate::raft::core::FOUNDING_TERM;
-use crate::raft::messages::Snapshot;
+use crate::raft::messages::{HardState, Snapshot};
+use crate::raft::saves::Save;
+use crate::raft::succession::Succession;
+use crate::storage::replaced::write_replaced;
+use crate::storage::store::Opened;
 
 /// Return the snapshot, and its file, that take the place of a new cluster's first entry. No kind of entry can
 /// pause grants, but every release reads a pause from a snapshot.
@@ -24,4 +30,49 @@ pub(super) fn paused_start(configuration: Configuration, table_version: u8, grac
 /// field for the reason, so only the former ends on a whole millisecond.
 pub fn is_founding_pause(until_ns: u64) -> bool {
     until_ns % MS == 0
+}
+
+/// Return how much longer a stopped node's grants are paused.
+pub fn pause_left_ms(replica: &Replica) -> u64 {
+    replica.table.grace_until.unwrap_or(0).saturating_sub(replica.stamp) / MS
+}
+
+/// Return the pause after which all tickets that are missing from `replica` have expired.
+pub fn safe_pause_ms(replica: &Replica) -> u64 {
+    replica.table.limits.max_lease_ms().max(pause_left_ms(replica))
+}
+
+/// Pause grants for this long after the next start, in place of any pause that is running.
+pub fn set_pause(replica: &mut Replica, grace_ms: u64) {
+    if grace_ms > 0 {
+        let until_ns = replica.stamp + grace_ms * MS;
+        replica.table.grace_until = Some(until_ns + u64::from(is_founding_pause(until_ns)));
+    } else if replica.table.grace_until.is_some() {
+        // The table ends a pause that is due before it looks at the first request.
+        replica.table.grace_until = Some(replica.stamp);
+    }
+}
+
+/// Make all future tokens higher than `above`.
+pub fn raise_tokens(replica: &mut Replica, above: u64) {
+    replica.table.last_token = replica.table.last_token.max(above);
+}
+
+/// Make a stopped node the first of the cluster that `meta` names, which begins with the state in `replica`.
+/// If the new cluster is the successor of the node's old one, `replaces` is the old one's record.
+pub fn write_start(
+    opened: &mut Opened,
+    meta: &Snapshot,
+    replica: &Replica,
+    replaces: Option<Succession>,
+) -> io::Result<()> {
+    if let Some(succession) = replaces {
+        let id = |bytes: &[u8]| bytes.try_into().map_err(|_| io::Error::other("a cluster id has a wrong length"));
+        let (old, new) = (id(&opened.store.identity.cluster_id)?, id(&meta.configuration.cluster_id)?);
+        write_replaced(&**opened.store.directory(), &succession.followed_by(old, new))?;
+    }
+    // Start a new Raft term, because this node may already have voted in the previous term.
+    let hard_state = HardState { term: opened.restored.hard_state.term.max(meta.term) + 1, vote: None };
+    let save = Save { number: 1, hard_state: Some(hard_state), snapshot: Some(meta.clone()), entries: Vec::new() };
+    opened.store.write(&[save], Some(&snapshot_file::encode_as(meta, replica)))
 }

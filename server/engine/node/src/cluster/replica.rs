@@ -12,11 +12,11 @@ use crate::raft::core::Raft;
 use crate::raft::messages::{Entry, BATCH, NOOP};
 
 /// Cluster time must stay below this value, so that deadlines can be serialised.
-const STAMP_END: u64 = 1 << 63;
+pub const STAMP_END: u64 = 1 << 63;
 /// No server counts this far, so a counter that starts below it can't overflow.
 const COUNT_END: u64 = 1 << 62;
 /// Tokens start from the clock or from `--tokens-above`, which both stay far below this.
-const TOKEN_END: u64 = 3 * COUNT_END;
+pub const TOKEN_END: u64 = 3 * COUNT_END;
 
 pub type Checksum = [u8; CHECKSUM_BYTES];
 

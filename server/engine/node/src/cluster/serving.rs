@@ -140,7 +140,7 @@ impl Mode for Serving {
         if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now) {
             let text = format!(
                 "a client has come back for {} s, so it probably can't reach the leader; check the leader's firewall \
-                 and --advertise address, or choose another leader with ticketing-admin transfer",
+                 and --advertise address, or choose another leader with ticketingd admin transfer",
                 RETURNING_NS / SECOND
             );
             let fields = || [vec![("leader", Value::Text(authority.leader.clone()))], connection.fields()].concat();

@@ -16,9 +16,14 @@ pub const PIECE_BYTES: usize = 256 << 10;
 
 /// Return the file of a snapshot of `replica`, which belongs to a cluster with this configuration.
 pub fn encode(replica: &Replica, configuration: &Configuration) -> Vec<u8> {
-    let Configuration { cluster_id, members, slots } = configuration;
+    let Replica { index, term, stamp, .. } = *replica;
+    encode_as(&Snapshot { index, term, stamp, configuration: configuration.clone() }, replica)
+}
+
+pub(super) fn encode_as(meta: &Snapshot, replica: &Replica) -> Vec<u8> {
+    let Configuration { cluster_id, members, slots } = &meta.configuration;
     assert_eq!(cluster_id.len(), CLUSTER_ID_BYTES, "a snapshot must belong to a cluster");
-    let numbers = [replica.index, replica.term, replica.stamp].map(u64::to_be_bytes);
+    let numbers = [meta.index, meta.term, meta.stamp].map(u64::to_be_bytes);
     let counts = [*slots, members.len()].map(|count| u8::try_from(count).expect("a small cluster"));
     // The image may be large, so the header is put in front of it without a second copy.
     let mut file = replica.dump();
@@ -29,7 +34,7 @@ pub fn encode(replica: &Replica, configuration: &Configuration) -> Vec<u8> {
 }
 
 /// Return the metadata and the serialised replica in a snapshot file.
-fn decode(data: &[u8]) -> Result<(Snapshot, &[u8]), String> {
+pub fn decode(data: &[u8]) -> Result<(Snapshot, &[u8]), String> {
     if !data.starts_with(SNAPSHOT_MAGIC) {
         return Err("not a snapshot of this version: its header doesn't match".into());
     }
@@ -111,6 +116,9 @@ pub fn make(reader: &Reader, index: u64) -> Result<(Vec<u8>, Checksum), String> 
     })?;
     if replica.index != index {
         return Err(format!("the log reaches entry {}, but the snapshot needs entry {index}", replica.index));
+    }
+    if meta.configuration.cluster_id.is_empty() {
+        return Err("a snapshot must belong to a cluster".into());
     }
     Ok((encode(&replica, &meta.configuration), replica.checksum))
 }

@@ -35,13 +35,13 @@ impl StopFile {
                  back to an older copy. It may have forgotten votes too, so it can't continue. {START_EMPTY}"
             ),
             StopFile::Replaced => format!(
-                "this node's cluster was replaced with `ticketing-admin recover`, and the new cluster is in use. To \
+                "this node's cluster was replaced by the command `recover`, and the new cluster is in use. To \
                  let this node join that cluster, move its data directory away and start it again. The recovery can \
                  be undone if it was a mistake. {}",
                 undo("new")
             ),
             StopFile::GaveWay => format!(
-                "this node was recovered with `ticketing-admin recover`, but a node of the old cluster returned \
+                "this node was recovered with the command `recover`, but a node of the old cluster returned \
                  before the new cluster was in use, so this node gave way. If the old cluster has a leader, move this \
                  node's data directory away and start it again, so that it joins. Otherwise, the recovery can \
                  continue. {}",
@@ -58,6 +58,15 @@ impl StopFile {
 pub fn write_stop_file(directory: &dyn Directory, file: StopFile) -> io::Result<()> {
     directory.create(file.name(), 0)?;
     directory.sync_directory()
+}
+
+/// Let the node start again. The directory must already belong to a new cluster.
+pub fn remove_stop_files(directory: &dyn Directory) -> io::Result<()> {
+    for name in directory.list()?.iter().filter(|&name| StopFile::ALL.iter().any(|file| file.name() == name)) {
+        directory.unlink(name)?;
+        directory.sync_directory()?;
+    }
+    Ok(())
 }
 
 pub fn refuse_if_stopped(directory: &dyn Directory) -> Result<(), OpenError> {

@@ -12,7 +12,7 @@ pub const STREAM: &str = "application/connect+proto";
 /// Each message of a stream follows a byte of flags and its length.
 pub const ENVELOPE_BYTES: usize = 5;
 /// The flag of a stream's last envelope, which has JSON instead of a message.
-const END_OF_STREAM: u8 = 2;
+pub const END_OF_STREAM: u8 = 2;
 const CHUNK_BYTES: usize = 256 * 1024;
 /// The field number and wire type of `TakeSnapshotResponse::data`.
 const DATA_KEY: u8 = 3 << 3 | 2;
@@ -103,7 +103,7 @@ impl Response {
 }
 
 /// Return an envelope with the `start` of its content. The caller sends `more_bytes` after it.
-fn envelope(flags: u8, start: &[u8], more_bytes: usize) -> Vec<u8> {
+pub fn envelope(flags: u8, start: &[u8], more_bytes: usize) -> Vec<u8> {
     [&[flags][..], &((start.len() + more_bytes) as u32).to_be_bytes(), start].concat()
 }
 

@@ -4,7 +4,7 @@
 mod admin;
 mod console;
 pub mod core;
-mod disk;
+pub(crate) mod disk;
 mod listener;
 mod machine;
 pub mod memory;

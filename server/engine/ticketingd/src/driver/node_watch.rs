@@ -145,7 +145,7 @@ impl NodeWatch {
             let since = if is_restore_pause(node) { "the restore or recovery" } else { "the data was created" };
             let text = format!(
                 "nothing is granted for {:.0} s, because leases from before {since} may still be running; to wait \
-                 less, stop all nodes and run `ticketing-admin recover` with a shorter --restart-grace",
+                 less, stop all nodes and run `ticketingd admin recover` with a shorter --restart-grace",
                 left_ns as f64 / 1e9
             );
             node.serving.log.always(Level::Warning, "grants_held", &text, vec![("left_s", Value::seconds(left_ns))]);

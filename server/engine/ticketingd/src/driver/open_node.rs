@@ -8,7 +8,7 @@ use ticketing_node::cluster::snapshot_file;
 use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::explain;
-use ticketing_node::formats_gen::IDENTITY_FILE;
+use ticketing_node::formats_gen::{IDENTITY_FILE, SETTING_ASIDE_FILE};
 use ticketing_node::log::{Level, Log};
 use ticketing_node::raft::configuration::{founding_version, Configuration};
 use ticketing_node::raft::messages::{Entry, FOUND, NOOP};
@@ -22,7 +22,7 @@ use super::disk::{self, nesting};
 use super::socket::Socket;
 use super::system::{clock_ns, random, unix_ms};
 use crate::failure::Failure;
-use crate::settings::as_written::for_shell;
+use crate::settings::as_written::{for_shell, program};
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::permissions::{directory_obstacle, directory_problem};
 use crate::settings::Settings;
@@ -48,7 +48,16 @@ fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
 }
 
 /// Open a directory's store, and refuse that of a newer release before anything is written to it.
-fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
+pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
+    if directory.has(SETTING_ASIDE_FILE)? {
+        return Err(OpenError::Unusable(format!(
+            "data directory {} may lack files, because `set-aside` was interrupted. To finish, run: {} admin set-aside \
+             --data-dir {} --yes",
+            directory.label(),
+            program(),
+            for_shell(Path::new(directory.label()))
+        )));
+    }
     let newer = format!("data directory {} is from a newer release. {KEEP_NEWER}", directory.label());
     Store::open_checked(directory, &mut draw, Sizes::default(), |restored, file| {
         match file.is_some_and(snapshot_file::is_newer) || restored.entries.iter().any(is_newer) {
@@ -126,8 +135,9 @@ fn check_place(cluster: Option<&ClusterSettings>, label: &str, own: u64, stored:
     if !stored.members.is_empty() && stored.slots != slots {
         let advice = match stored.slots {
             1 => format!(
-                "To make it the first node of this cluster, run: ticketing-admin grow --data-dir {} --slots {slots} \
-                 --slot {slot}",
+                "To make it the first node of this cluster, run: {} admin grow --data-dir {} --slots {slots} --slot \
+                 {slot}",
+                program(),
                 for_shell(Path::new(label))
             ),
             _ => "Start it with that cluster's --cluster and --slot".into(),

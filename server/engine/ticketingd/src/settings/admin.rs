@@ -76,7 +76,7 @@ pub fn read_secrets(path: &Path) -> Checked<Vec<Secret>> {
 }
 
 /// Refuse secrets that are short, or that an HTTP header can't carry.
-fn fit_for_headers(secrets: Vec<Secret>) -> Parsed<Vec<Secret>> {
+pub fn fit_for_headers(secrets: Vec<Secret>) -> Parsed<Vec<Secret>> {
     match secrets.iter().find(|secret| !secrets::fits_header(&secret.value)) {
         Some(Secret { name, .. }) => Err(format!(
             "the secret '{name}' must have {SECRET_BYTES_WARN} to {SECRET_BYTES_MAX} printable ASCII characters \

@@ -8,6 +8,11 @@ pub fn trimmed(text: &str) -> &str {
     text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}' || it == '\u{200b}')
 }
 
+/// Return a variable's name without the byte order mark, spaces or `export` that an env file may have left in it.
+pub fn variable_name(written: &str) -> &str {
+    trimmed(trimmed(written).trim_start_matches("export "))
+}
+
 pub fn is_quoted(text: &str) -> bool {
     text.len() > 1 && ['"', '\''].iter().any(|&it| text.starts_with(it) && text.ends_with(it))
 }
@@ -58,6 +63,11 @@ fn expanded(path: &str) -> Option<String> {
         done = word.end;
     }
     Some(real + &path[done..])
+}
+
+/// Return the shell word that started this program, which may not be on the PATH.
+pub fn program() -> String {
+    std::env::args_os().next().map_or("ticketingd".into(), |word| for_shell(word.as_ref()))
 }
 
 /// Return a path as one word for a shell.

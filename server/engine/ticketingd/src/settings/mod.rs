@@ -6,7 +6,7 @@ pub mod as_written;
 pub mod cluster;
 pub mod doors;
 pub mod error;
-mod lines;
+pub(crate) mod lines;
 pub mod memory;
 pub mod permissions;
 pub mod secrets;

@@ -55,7 +55,7 @@ fn entries(lines: &[(usize, Vec<u8>)]) -> Parsed<Vec<(usize, &[u8])>> {
     Ok(entries)
 }
 
-fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
+pub fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
     let lines = lines::split(content)?;
     let entries = entries(&lines)?;
     let mut names = HashSet::new();

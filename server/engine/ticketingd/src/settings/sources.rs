@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed};
+use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed, variable_name};
 use super::error::{wrong, Checked};
 use super::table::{Kind, Setting, REFUSED, SETTINGS};
 use super::values::{self, Address};
@@ -78,9 +78,8 @@ impl Given {
     pub fn add_variables(&mut self, all: impl Iterator<Item = (OsString, OsString)>) -> Checked<()> {
         let mut found = BTreeMap::new();
         for (written, value) in all {
-            // An env file may leave its byte order mark, spaces or `export` in a variable's name.
             let written = written.to_string_lossy();
-            let name = trimmed(trimmed(&written).trim_start_matches("export "));
+            let name = variable_name(&written);
             if name.starts_with("TICKETING_") && (name == written || !found.contains_key(name)) {
                 found.insert(name.to_owned(), value);
             }

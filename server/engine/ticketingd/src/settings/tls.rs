@@ -108,10 +108,7 @@ impl TlsFiles {
         };
         let chain = pem::certificates(&pems.cert).unwrap_or_default();
         let problem = |&role: &Role| {
-            let (id, purpose) = role.purpose();
-            let lacks = |it: &Certificate| it.list(PURPOSES).is_some_and(|all| all.into_iter().all(|it| oid(it) != id));
-            let subject = if chain.iter().position(lacks)? == 0 { "a certificate" } else { "an authority" };
-            let problem = format!("has {subject} whose extended key usage lacks {purpose}");
+            let problem = missing_purpose(&chain, role)?;
             Some((role, format!("--{}tls-cert: {:?} {problem}, {result}", self.prefix, self.cert)))
         };
         roles.iter().filter_map(problem).collect()
@@ -145,28 +142,9 @@ impl TlsFiles {
             _ => ("server", "client_ca"),
         };
         let chain = pem::certificates(&pems.cert).map_err(|why| format!("--{prefix}tls-cert: {cert_path:?} {why}"))?;
-        // rustls deprecates ring for its lack of post-quantum key exchange, but it is small and builds anywhere.
-        #[allow(deprecated)]
-        let provider = rustls::crypto::ring::default_provider();
-        let key_for = |certificate: &Certificate| {
-            let kind = Key::of(certificate);
-            if !kind.can_sign() {
-                return Err(format!("--{prefix}tls-cert: {cert_path:?} {}", kind.problem()));
-            }
-            let key = pem::key(&pems.key).map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why}"))?;
-            algorithms::load_key(&provider, key, certificate)
-                .map_err(|why| format!("--{prefix}tls-key: {key_path:?} {why} {cert_path:?}"))
-        };
-        let key = key_for(&chain[0]).map_err(|why| match chain.iter().position(|it| key_for(it).is_ok()) {
-            Some(place) => format!(
-                "--{prefix}tls-cert: {cert_path:?} has its certificates in the wrong order, because the key belongs to \
-                 number {} of {}; put that one first, and its authorities after it",
-                place + 1,
-                chain.len()
-            ),
-            None => why,
-        })?;
+        let provider = provider();
         let mut expiries = Vec::from_iter(earliest_expiry(own_use, &chain));
+        let own = own_chain(chain, &pems.key, prefix, &format!("{cert_path:?}"), &format!("{key_path:?}"))?;
         let (mut verifier, mut dialed) = (WebPkiClientVerifier::no_client_auth(), None);
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {
             let flag = format!("--{prefix}tls-{}", ca_part(prefix));
@@ -184,10 +162,7 @@ impl TlsFiles {
                 dialed = Some(Dialed(Clients::in_role(parse()?, algorithms, Role::Server)));
             }
         }
-        // `with_single_cert` would refuse certificates that only the clients have to understand.
-        let own = CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key);
-        let own = Arc::new(SingleCertAndKey::from(own));
-        let dial = dialed.map(|dialed| dial_config(provider.clone(), dialed, own.clone())).transpose()?;
+        let dial = dialed.map(|dialed| dial_config(dialed, Some(own.clone()))).transpose()?;
         let config = |provider: CryptoProvider| -> Checked<_> {
             let mut config = ServerConfig::builder_with_provider(provider.into())
                 .with_safe_default_protocol_versions()
@@ -209,15 +184,83 @@ impl TlsFiles {
     }
 }
 
-fn dial_config(provider: CryptoProvider, verifier: Dialed, own: Arc<SingleCertAndKey>) -> Checked<Arc<ClientConfig>> {
-    let mut config = ClientConfig::builder_with_provider(provider.into())
+fn provider() -> CryptoProvider {
+    // rustls deprecates ring for its lack of post-quantum key exchange, but it is small and builds anywhere.
+    #[allow(deprecated)]
+    rustls::crypto::ring::default_provider()
+}
+
+/// Return the words after a file's name if its chain can't serve in a role.
+pub fn missing_purpose(chain: &[Certificate], role: Role) -> Option<String> {
+    let (id, purpose) = role.purpose();
+    let lacks = |it: &Certificate| it.list(PURPOSES).is_some_and(|all| all.into_iter().all(|it| oid(it) != id));
+    let subject = if chain.iter().position(lacks)? == 0 { "a certificate" } else { "an authority" };
+    Some(format!("has {subject} whose extended key usage lacks {purpose}"))
+}
+
+/// Pair a chain with the contents of its key file. The other arguments name the settings and the files in an error.
+pub fn own_chain(
+    chain: Vec<Certificate>,
+    key: &[u8],
+    prefix: &str,
+    cert_name: &str,
+    key_name: &str,
+) -> Checked<Arc<SingleCertAndKey>> {
+    let key_for = |certificate: &Certificate| {
+        let kind = Key::of(certificate);
+        if !kind.can_sign() {
+            return Err(format!("--{prefix}tls-cert: {cert_name} {}", kind.problem()));
+        }
+        let key = pem::key(key).map_err(|why| format!("--{prefix}tls-key: {key_name} {why}"))?;
+        algorithms::load_key(&provider(), key, certificate)
+            .map_err(|why| format!("--{prefix}tls-key: {key_name} {why} {cert_name}"))
+    };
+    let key = key_for(&chain[0]).map_err(|why| match chain.iter().position(|it| key_for(it).is_ok()) {
+        Some(place) => format!(
+            "--{prefix}tls-cert: {cert_name} has its certificates in the wrong order, because the key belongs to \
+             number {} of {}; put that one first, and its authorities after it",
+            place + 1,
+            chain.len()
+        ),
+        None => why,
+    })?;
+    // `with_single_cert` would refuse certificates that only the other side has to understand.
+    Ok(Arc::new(CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key).into()))
+}
+
+fn dial_config(verifier: Dialed, own: Option<Arc<SingleCertAndKey>>) -> Checked<Arc<ClientConfig>> {
+    let builder = ClientConfig::builder_with_provider(provider().into())
         .with_safe_default_protocol_versions()
         .map_err(|error| format!("TLS can't be set up: {error}"))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_cert_resolver(own);
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match own {
+        Some(own) => builder.with_client_cert_resolver(own),
+        None => builder.with_no_client_auth(),
+    };
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
+}
+
+/// Return the configuration of `ticketingd admin`. Like gRPC, it trusts each certificate, even if that isn't a root.
+pub fn caller_config(trusted: Vec<Certificate>, own: Option<Arc<SingleCertAndKey>>) -> Checked<Arc<ClientConfig>> {
+    let mut verifier = Clients::in_role(trusted, provider().signature_verification_algorithms, Role::Server);
+    verifier.needs_root = false;
+    dial_config(Dialed(verifier), own)
+}
+
+/// Return why `ticketingd admin` has no TLS connection.
+pub fn explain_to_caller(error: &rustls::Error) -> String {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
+            "the issuer of the server's certificate is not trusted".into()
+        }
+        rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
+            why.to_string().replace("--tls-client-ca", "--tls-ca")
+        }
+        rustls::Error::InvalidMessage(_) => "the server doesn't seem to use TLS".into(),
+        _ => error.to_string(),
+    }
 }
 
 fn earliest_expiry(usage: &'static str, certificates: &[Certificate]) -> Option<(&'static str, u64)> {

@@ -167,7 +167,7 @@ pub enum Address {
 }
 
 impl Address {
-    fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         if let Some(path) = text.strip_prefix("unix:") {
             return (path.starts_with('/') && path.len() <= UNIX_PATH_BYTES_MAX).then(|| Address::Unix(path.into()));
         }

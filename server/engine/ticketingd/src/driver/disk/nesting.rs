@@ -47,9 +47,9 @@ fn normalised(path: &Path) -> PathBuf {
     })
 }
 
-/// Resolve the links in an absolute path whose last part may not exist.
+/// Resolve the links in an absolute path whose last parts may not exist.
 fn real(path: &Path) -> Option<PathBuf> {
-    path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
+    path.canonicalize().ok().or_else(|| Some(real(path.parent()?)?.join(path.file_name()?)))
 }
 
 /// Ignore an error, unless it is a shortage, which says nothing about the file.

@@ -70,12 +70,13 @@ fn open_folder(path: &Path) -> io::Result<File> {
     Ok(openat(CWD, path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
 }
 
-/// Create the directory if it is missing. The settings have checked that its parent exists.
+/// Create the directory and its parents if they are missing.
 fn make(path: &Path) -> io::Result<()> {
-    if !path.exists() {
-        DirBuilder::new().mode(0o700).create(path)?;
+    let missing = Vec::from_iter(path.ancestors().take_while(|up| !up.as_os_str().is_empty() && !up.exists()));
+    for &made in missing.iter().rev() {
+        DirBuilder::new().mode(if made == path { 0o700 } else { 0o777 }).create(made)?;
         // After a failed sync, the next start must not use a directory that a power failure may take away.
-        open_folder(&path.join(".."))?.sync_all().inspect_err(|_| _ = std::fs::remove_dir(path))?;
+        open_folder(&made.join(".."))?.sync_all().inspect_err(|_| _ = std::fs::remove_dir(made))?;
     }
     Ok(())
 }

@@ -49,6 +49,8 @@ pub struct Clients {
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
     role: Role,
+    /// If this is false, a chain may end at any certificate of the file.
+    pub(super) needs_root: bool,
 }
 
 /// What a client has sent, and when.
@@ -77,6 +79,7 @@ impl Clients {
             trusted,
             algorithms,
             role,
+            needs_root: true,
         }
     }
 
@@ -105,6 +108,9 @@ impl Clients {
             return listed.and_then(|it| rules::check_own(it, self.role)).map_err(refusal);
         }
         rules::check_own(client, self.role).map_err(refusal)?;
+        if !self.needs_root && self.trusted.iter().any(|it| it.der == client.der) {
+            return Ok(());
+        }
         let parsed = Vec::from_iter(sent.iter().filter_map(|it| Certificate::parse(it)));
         let diagnose = |error| self.diagnose(error, client, &parsed);
         let leaf = EndEntityCert::try_from(&client.der).map_err(diagnose)?;
@@ -178,7 +184,7 @@ impl Clients {
     ) -> Result<(), String> {
         let ca = &self.trusted[at];
         check_issuer(chain, ca, self.role, is_root(ca, self.role), now)?;
-        if is_root(ca, self.role) {
+        if is_root(ca, self.role) || !self.needs_root {
             return Ok(());
         }
         let chain = [chain, &[ca]].concat();

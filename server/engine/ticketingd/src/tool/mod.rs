@@ -1,0 +1,56 @@
+//! `ticketingd admin`, a port of `ticketing_server/admin/cli`, with the same words, JSON and exit codes.
+//!
+//! `commands` lists the words, and `words` and `options` read them. `online` and `backup` call a server through
+//! `connect`. `offline` and `set_aside` work on the data directory of a stopped node.
+
+mod backup;
+mod commands;
+mod connect;
+mod error;
+mod offline;
+mod online;
+mod options;
+mod response;
+mod set_aside;
+mod tables;
+mod target;
+mod text;
+mod words;
+
+use std::io::{self, ErrorKind, Write};
+use std::process::ExitCode;
+use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
+
+pub use self::commands::advice_for;
+use self::error::{Error, Exit};
+use self::words::Parsed;
+use crate::settings::as_written::program;
+
+/// Run the command that follows the word `admin`.
+pub fn main() -> ExitCode {
+    std::panic::set_hook(Box::new(|panic| {
+        _ = writeln!(io::stderr(), "ticketingd admin: this is a bug, please report it: {panic}");
+        std::process::exit(Exit::Bug as i32);
+    }));
+    // Without a handler, the first process of a container would ignore these signals.
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        _ = signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, Arc::new(AtomicBool::new(true)));
+    }
+    let Err(error) = run() else { return ExitCode::SUCCESS };
+    _ = writeln!(io::stderr(), "ticketingd admin: {}", error.text);
+    ExitCode::from(error.exit as u8)
+}
+
+fn run() -> Result<(), Error> {
+    let text = match words::parse(std::env::args_os().skip(2))? {
+        Parsed::Text(text) => text,
+        Parsed::Run(command, options) => (command.run)(&options)?,
+    };
+    match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            Err(Exit::Bug.because(format!("the operating system reports an error: {error}")))
+        }
+        _ => Ok(()),
+    }
+}
