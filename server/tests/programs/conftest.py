@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from ticketing_server.testing import ServerProcess
 
-from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
+from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, using
+from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME, starts_none
 from tests.programs.servers import PYTHON, ticketingd
 
 
@@ -23,8 +24,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     find = metafunc.definition.get_closest_marker
     marks = {PYTHON_NAME: [pytest.mark.slow] if find("slow_in_python") else [], TICKETINGD_NAME: []}
     names = only.args[:1] if (only := find("only")) else marks
-    programs = [pytest.param(name, marks=marks[name]) for name in names]
-    metafunc.parametrize("program", programs, indirect=True, scope="module")
+    programs = [pytest.param(name, REFERENCE_TOOL, marks=marks[name], id=name) for name in names]
+    has_both_tools = (tools := find("admin_tools")) and tools.args[0]
+    if has_both_tools and (TICKETINGD_NAME in names or only == starts_none.mark):
+        programs.append(pytest.param(TICKETINGD_NAME, DAEMON_TOOL, id="ticketingd+admin"))
+    metafunc.parametrize(("program", "admin_tool"), programs, indirect=True, scope="module")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -39,6 +43,13 @@ def program(request: pytest.FixtureRequest) -> Iterator[list[str]]:
         for name in [name for name in os.environ if name.startswith("TICKETING_")]:
             patch.delenv(name)
         yield command
+
+
+@pytest.fixture(scope="module", autouse=True)
+def admin_tool(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Chooses the tool that runs the admin commands."""
+    with using(request.param):
+        yield
 
 
 @pytest.fixture

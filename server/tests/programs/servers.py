@@ -21,7 +21,7 @@ from ticketing_server.testing import ClusterProcesses, ServerBroken, ServerProce
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
-from tools import daemon_build
+from tools import daemon_build, released
 
 PYTHON = ServerProcess.command()
 CONSOLE = {"http_host": "localhost"}
@@ -35,6 +35,14 @@ def ticketingd() -> list[str]:
         return [daemon_build.daemon()]
     except SystemExit as missing:
         pytest.skip(str(missing))
+
+
+def released_server(commit: str) -> list[str]:
+    try:
+        source = released.export(commit) / "server/src"
+    except SystemExit as error:
+        pytest.skip(str(error))
+    return ["env", f"PYTHONPATH={source}", *PYTHON, "--engine=python"]
 
 
 def program_name() -> str:

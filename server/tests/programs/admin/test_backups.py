@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import subprocess
 import time
 from pathlib import Path
 
@@ -13,23 +14,39 @@ from ticketing_server.admin.cli.errors import DIRECTORY, USAGE
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import at, from_json, output, refusal
-from tests.programs.servers import Server
+from tests.programs.admin_tool import (
+    REFERENCE_TOOL,
+    at,
+    command,
+    from_json,
+    output,
+    refusal,
+    tool_name,
+)
+from tests.programs.marks import both_tools
+from tests.programs.refusals import strace
+from tests.programs.servers import Server, ticketingd
+
+pytestmark = both_tools
 
 
-def test_a_file_left_by_a_killed_backup_does_not_block_the_next(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def how_to_start(rest: str) -> str:
+    service = "if the node runs as a service, start that instead\n"
+    if tool_name() == REFERENCE_TOOL:
+        return f"start it: ticketing-server {rest}\nticketingd takes the same flags; {service}"
+    return f"start it: {ticketingd()[0]} {rest}\n{service}"
+
+
+@pytest.mark.slow
+def test_a_file_left_by_a_killed_backup_does_not_block_the_next(tmp_path: Path) -> None:
     backup = tmp_path / "backup"
     first = Server(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "data"))
     with first as server, ticketing.sync.connect(server.url) as client:
         client.acquire("key").release()
-        with monkeypatch.context() as killed:
-            for step in ("rename", "unlink"):
-                killed.setattr(Path, step, lambda *_, **__: None)
-            output("snapshot", str(backup), *at(server))
-        assert len(list(tmp_path.glob("*.part"))) == 1
-        output("snapshot", str(backup), *at(server))
+        words = ("snapshot", str(backup), *at(server))
+        subprocess.run([*strace("fsync", "signal=KILL"), *command(), *words], timeout=WAIT_S)
+        assert [path.suffix for path in tmp_path.glob("backup*")] == [".part"]
+        output(*words)
     assert backup.exists()
 
 
@@ -61,9 +78,7 @@ def test_a_backup_is_restored_with_new_ids_and_rising_tokens(tmp_path: Path) -> 
         r"the new cluster [0-9a-f]{32} has one member so far: node [0-9a-f]{16} in slot 0\n"
         r"its tokens are above \d+\n"
         r"it grants nothing for 3s after its start; old leases of up to 1d may still be running"
-        r" then\n"
-        rf"start it: ticketing-server --data-dir {copy}\n"
-        r"ticketingd takes the same flags; if the node runs as a service, start that instead\n",
+        r" then\n" + re.escape(how_to_start(f"--data-dir {copy}")),
         text,
     )
     assert refusal(DIRECTORY, *words).endswith("; choose a new or empty directory")
@@ -102,10 +117,12 @@ def test_without_a_choice_the_longest_lease_is_waited_out(tmp_path: Path) -> Non
     text = output(*words[:-1], str(tmp_path / "other"), "--slots", "3")
     assert text.endswith(
         "\nit grants nothing for 2m after its start, until all old leases have ended"
-        f"\nstart it: ticketing-server --data-dir {tmp_path / 'other'} --slot 0 --cluster …"
-        "\ndo this on one node only: start the other slots with empty directories, and they"
-        " will join it\n"
-        "ticketingd takes the same flags; if the node runs as a service, start that instead\n"
+        + "\n"
+        + how_to_start(
+            f"--data-dir {tmp_path / 'other'} --slot 0 --cluster …"
+            "\ndo this on one node only: start the other slots with empty directories, and they"
+            " will join it"
+        )
     )
     assert refusal(USAGE, *words, "--slot", "1") == (
         "--slot must be 0 to 0 in this cluster (got 1); to change its size, use --slots"

@@ -14,10 +14,19 @@ from ticketing_server.admin.cli.errors import REFUSED, USAGE
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import at, from_json, give_lead, output, refusal
+from tests.programs.admin_tool import (
+    DAEMON_TOOL,
+    at,
+    from_json,
+    give_lead,
+    output,
+    refusal,
+    tool_name,
+)
+from tests.programs.marks import both_tools
 from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, status, ticketingd
 
-pytestmark = pytest.mark.slow
+pytestmark = [both_tools, pytest.mark.slow]
 
 
 @pytest.fixture(params=["alike", "mixed"])
@@ -25,6 +34,8 @@ def cluster(
     request: pytest.FixtureRequest, program: list[str], tmp_path: Path
 ) -> Iterator[Cluster]:
     """The program leads. In the mixed cluster, its followers run the other program."""
+    if request.param == "mixed" and tool_name() == DAEMON_TOOL:
+        pytest.skip("ticketingd admin can't call the Python nodes")
     with Cluster(tmp_path / "cluster", **ADMIN) as made:
         (tmp_path / "cluster").mkdir()
         for node in made.nodes[1:] if request.param == "mixed" else ():

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 import textwrap
 import threading
 from collections.abc import Iterator
@@ -16,16 +15,25 @@ import pytest
 import ticketing.sync
 from ticketing_server.admin.cli.errors import DISK, DONE, NO_ANSWER, REFUSED, USAGE
 from ticketing_server.admin.cli.target import SECRET_FILE_ENV
-from ticketing_server.settings import hints
 from ticketing_server.settings.load import ADMIN_ADDRESS_ENV, ADMIN_SECRET_ENV
 from ticketing_server.testing import Certificates, make_certificates
 from ticketing_spec import load_spec
 from ticketing_spec.codec import fingerprint
 
 from tests.patience import WAIT_S, wait_until_ready
-from tests.programs.admin_tool import at, output, refusal
+from tests.programs.admin_tool import (
+    REFERENCE_TOOL,
+    at,
+    command,
+    in_hints,
+    output,
+    refusal,
+    tool_name,
+)
+from tests.programs.marks import both_tools
 from tests.programs.servers import ADMIN, Server
 
+pytestmark = both_tools
 SECRET = "a-secret-of-administration"
 STATE = (
     r"(memory: alone, term 0, index 0|durable: alone, term \d+, index \d+), cluster time \d+ms\n"
@@ -118,7 +126,7 @@ def test_force_release_shows_whose_it_was(server: Server) -> None:
         again = refusal(REFUSED, "force-release", "a b", str(ticket.token), *at(server))
         assert again == (
             "nobody holds the key a b; see: "
-            f"{hints.program('ticketing-admin')} {' '.join(at(server))} tickets --key 'a b'"
+            f"{in_hints()} {' '.join(at(server))} tickets --key 'a b'"
         )
         other = client.acquire("c d")
         text = output("force-release", r"c\x20d", str(other.token), "--json", *at(server))
@@ -166,7 +174,7 @@ def test_nobody_there_and_somebody_else(server: Server) -> None:
     clients = ":".join(map(str, server.address))
     assert refusal(NO_ANSWER, "status", "--address", clients).startswith(
         f"{clients} doesn't answer as expected: check that this is the server's --admin-listen,"
-        " and add --tls-ca FILE if it uses TLS; gRPC says: "
+        " and add --tls-ca FILE if it uses TLS; "
     )
 
 
@@ -262,9 +270,8 @@ def test_both_ends_use_every_certificate_of_an_untidy_file(
 
 @pytest.mark.parametrize("mode", ["memory"], indirect=True)
 def test_output_that_nobody_reads_is_no_error(server: Server) -> None:
-    command = [sys.executable, "-m", "ticketing_server.admin", "status"]
     with subprocess.Popen(
-        [*command, *at(server)], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+        [*command(), "status", *at(server)], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:
         assert process.stdout is not None
         assert process.stderr is not None
@@ -279,9 +286,10 @@ def test_keys_and_reasons_are_shown_as_text(server: Server) -> None:
         token = str(ticket.token)
         assert output("tickets", *at(server)).endswith("  注文/42\n")
         assert r"\\xe6\\xb3\\xa8" in output("tickets", "--json", *at(server))
-        command = [sys.executable, "-m", "ticketing_server.admin", "tickets", *at(server)]
-        narrow = subprocess.check_output(command, env={**os.environ, "PYTHONIOENCODING": "ascii"})
-        assert narrow.endswith(rb"  \xe6\xb3\xa8\xe6\x96\x87/42" + b"\n")
+        if tool_name() == REFERENCE_TOOL:  # ticketingd always writes UTF-8.
+            env = {**os.environ, "PYTHONIOENCODING": "ascii"}
+            narrow = subprocess.check_output([*command(), "tickets", *at(server)], env=env)
+            assert narrow.endswith(rb"  \xe6\xb3\xa8\xe6\x96\x87/42" + b"\n")
         said = refusal(
             REFUSED, "force-release", "注文/42", token, "--reason", "x" * 201, *at(server)
         )

@@ -8,7 +8,10 @@ from pathlib import Path
 
 from tests.patience import eventually, wait_until_ready
 from tests.programs.admin_tool import admin, at, back_up, from_json, output
+from tests.programs.marks import both_tools
 from tests.programs.servers import CONSOLE, Server, gauge, status
+
+pytestmark = both_tools
 
 
 def check(server: Server, reason: str, why: str, seconds: int) -> None:

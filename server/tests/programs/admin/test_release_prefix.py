@@ -13,7 +13,10 @@ from ticketing_server.admin.cli.errors import REFUSED
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.admin_tool import at, output, refusal
+from tests.programs.marks import both_tools, only_reference_tool
 from tests.programs.servers import ADMIN, Server, gauge, running_cluster
+
+pytestmark = both_tools
 
 
 @pytest.fixture
@@ -49,6 +52,7 @@ def test_only_yes_releases_the_tickets_under_the_prefix(
     assert server.log.count("reason=leaked") == 33
 
 
+@only_reference_tool("It patches the tool. test_transports.py has the same case for both.")
 def test_a_ticket_that_has_ended_meanwhile_is_skipped(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,8 +20,10 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import output, refusal
 from tests.programs.console.test_actions import SECRET, post
 from tests.programs.console.test_data import get
+from tests.programs.marks import both_tools
 from tests.programs.servers import ADMIN, CONSOLE, Server, gauge
 
+pytestmark = both_tools
 READERS = 45
 
 

@@ -1,10 +1,10 @@
-"""Tests how `ticketing-admin` picks its transport, against a scripted Connect server."""
+"""Tests the calls of the admin command, against a scripted Connect server."""
 
 from __future__ import annotations
 
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -15,9 +15,10 @@ from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED
 
 from tests.patience import WAIT_S
 from tests.programs.admin_tool import output, refusal
-from tests.programs.marks import only_python, starts_none
+from tests.programs.marks import both_tools, only_python, starts_none
 from tests.programs.servers import Server
 
+pytestmark = both_tools
 STATE = pb.AppliedState(mode=pb.MODE_MEMORY, role=pb.ROLE_ALONE)
 
 
@@ -30,7 +31,7 @@ STATUS = response(200, "proto", pb.StatusResponse(state=STATE).SerializeToString
 
 
 @contextmanager
-def scripted(*answers: bytes) -> Iterator[tuple[str, list[str]]]:
+def scripted(*answers: bytes | Callable[[], bytes]) -> Iterator[tuple[str, list[str]]]:
     """Give one answer to each connection. Yield the address, and the names of the calls."""
     called: list[str] = []
 
@@ -39,7 +40,7 @@ def scripted(*answers: bytes) -> Iterator[tuple[str, list[str]]]:
             for answer in answers:
                 with listener.accept()[0] as connection:
                     called.append(connection.recv(4096).split()[1].decode().rpartition("/")[2])
-                    connection.sendall(answer)
+                    connection.sendall(answer() if callable(answer) else answer)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         thread = threading.Thread(target=serve, daemon=True)
@@ -79,6 +80,29 @@ def test_a_backup_without_its_last_envelope_is_not_kept(tmp_path: Path) -> None:
     with scripted(STATUS, cut) as (where, _):
         refusal(NO_ANSWER, "snapshot", str(tmp_path / "backup"), "--address", where)
     assert list(tmp_path.iterdir()) == []
+
+
+@starts_none
+def test_a_release_goes_through_all_pages_and_skips_a_ticket_that_has_ended() -> None:
+    def page(token: int, key: bytes, after: int | None) -> bytes:
+        tickets = [pb.Ticket(token=token, keys=[key])]
+        listed = pb.ListTicketsResponse(tickets=tickets, next_after=after)
+        return response(200, "proto", listed.SerializeToString())
+
+    pages = (page(1, b"b/1", 1), page(2, b"c/1", 2), page(3, b"b/2", None))
+    ended, released = response(404, "json", b'{"code": "not_found"}'), response(200, "proto", b"")
+    with scripted(STATUS, *pages, ended, released) as (where, called):
+        text = output("release-prefix", "b/", "--yes", "--address", where)
+    assert text.endswith("\nreleased 1 ticket under b/\n")
+    assert called == ["Status", *3 * ["ListTickets"], *2 * ["ForceRelease"]]
+
+
+@starts_none
+def test_an_answer_that_is_cut_short_is_no_success() -> None:
+    whole = response(200, "proto", pb.DrainResponse(state=STATE).SerializeToString())
+    for answer in (whole[:20], whole[: -STATE.ByteSize() - 2], response(502, "xml", b"")):
+        with scripted(STATUS, answer) as (where, _):
+            assert "may or may not" in refusal(NO_ANSWER, "drain", "--address", where)
 
 
 @starts_none

@@ -9,21 +9,21 @@ from pathlib import Path
 import pytest
 from ticketing_server.admin.cli.errors import DIRECTORY, NO_ANSWER, USAGE
 
-from tests.programs.admin_tool import admin, refusal
-from tests.programs.marks import starts_none
+from tests.programs.admin_tool import admin, in_hints, refusal, tool_name
+from tests.programs.marks import both_tools, only_reference_tool, starts_none
 
-pytestmark = starts_none
+pytestmark = [both_tools, starts_none]
 
 
 def test_wrong_words_are_one_line() -> None:
     assert refusal(USAGE).startswith("the following arguments are required: COMMAND; try:")
     assert "invalid choice: 'statu'" in refusal(USAGE, "statu")
     assert refusal(USAGE, "force-release", "k", "-5").endswith(
-        "; try: ticketing-admin force-release --help"
+        f"; try: {in_hints()} force-release --help"
     )
     assert refusal(USAGE, "status", "--timeout", "soon") == (
         "argument --timeout: must be a duration with its unit (ms, s, m, h, d) (got 'soon'); try:"
-        " ticketing-admin status --help"
+        f" {in_hints()} status --help"
     )
     assert "(got 'here': " in refusal(USAGE, "status", "--address", "here")
 
@@ -38,6 +38,7 @@ def test_a_server_that_does_not_answer_is_given_up() -> None:
         )
 
 
+@only_reference_tool("Its server speaks gRPC. test_transports.py has one that speaks Connect.")
 def test_a_server_that_dies_during_a_call() -> None:
     def die_after_the_request(listener: socket.socket) -> None:
         with listener:
@@ -88,7 +89,7 @@ def test_tokens_must_still_fit_a_signed_column(capsys: pytest.CaptureFixture[str
 def test_what_is_no_backup_is_refused(tmp_path: Path) -> None:
     path, to = tmp_path / "backup", str(tmp_path / "to")
     words = ("restore", "--snapshot", str(path), "--data-dir", to)
-    beginning = f"--snapshot must be a file from `ticketing-admin snapshot` (got {str(path)!a}"
+    beginning = f"--snapshot must be a file from `{tool_name()} snapshot` (got {str(path)!a}"
     missing = refusal(USAGE, *words)
     assert missing == f"--snapshot: {str(path)!a} can't be read: No such file or directory"
     path.write_bytes(b"something else")

@@ -13,8 +13,10 @@ from ticketing_server.testing import free_ports
 from tests.patience import WAIT_S, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import admin
+from tests.programs.marks import both_tools
 from tests.programs.servers import Cluster, Server, node_settings
 
+pytestmark = both_tools
 SECRET = "0123456789abcdef0123456789abcdef"
 
 

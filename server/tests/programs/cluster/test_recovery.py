@@ -15,6 +15,7 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import admin, back_up
 from tests.programs.durable.test_lost_data import extend
 from tests.programs.durable_servers import answer, write_lone_voter
+from tests.programs.marks import both_tools
 from tests.programs.servers import Cluster, Server, status
 
 FAR_TOKEN = 5_000_000_000_000_000_000
@@ -48,6 +49,7 @@ def restore(backup: Path | str, path: Path | str, *words: str) -> str:
     return str(path)
 
 
+@both_tools
 class TestPause:
     def test_recovering_again_with_zero_ends_it(self, cluster: Cluster) -> None:
         for words, reply in (([], c.REPLY_TIMED_OUT), (["--restart-grace", "0s"], c.REPLY_GRANTED)):
@@ -90,6 +92,7 @@ class TestPause:
             assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
 
 
+@both_tools
 class TestTokens:
     @pytest.mark.parametrize("command", ["restore", "recover"])
     def test_new_tokens_are_above_the_given_one(
@@ -161,6 +164,7 @@ class TestReturningMajority:
         cluster.stop(1)
         assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
 
+    @both_tools
     def test_recovering_again_still_replaces_the_first_cluster(self, cluster: Cluster) -> None:
         recover(cluster.path(0))
         recover(cluster.path(0), "--restart-grace", "0")
@@ -216,6 +220,7 @@ class TestReturningMajority:
         assert answer(cluster.leading(), b"old") == c.REPLY_TIMED_OUT
         assert answer(cluster.leading(), b"free") == c.REPLY_GRANTED
 
+    @both_tools
     def test_a_stopped_node_can_be_recovered(self, cluster: Cluster) -> None:
         recover(cluster.path(0), "--restart-grace", "0")
         self.grant(cluster)
@@ -260,6 +265,7 @@ class TestReturningMajority:
             eventually(lambda n=node: "error" in n.logged("two_clusters").lower(), "an error")
             assert node.alive
 
+    @both_tools
     def test_recover_warns_that_a_drill_needs_another_secret(
         self, cluster: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:

@@ -18,11 +18,11 @@ from ticketing_server.protocol import formats_gen as f
 
 from tests.patience import WAIT_S, wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import admin
+from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, admin
 from tests.programs.durable.test_directory_advice import write_newer
 from tests.programs.durable_servers import answer, contents, durable, holder_tokens
 from tests.programs.flood import release
-from tests.programs.marks import starts_both, starts_none
+from tests.programs.marks import both_tools, starts_both, starts_none
 from tests.programs.released import test_released
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
 from tools.release.fixtures import FIXTURES, SETTINGS, access_settings, secret_of
@@ -122,6 +122,7 @@ def test_a_newer_directory_is_refused_untouched(
 @starts_none
 @pytest.mark.parametrize("has_lock", [True, False])
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
+@both_tools
 def test_the_offline_commands_leave_a_newer_directory_untouched(
     what: str, has_lock: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -138,6 +139,7 @@ def test_the_offline_commands_leave_a_newer_directory_untouched(
 
 @starts_none
 @pytest.mark.parametrize("what", ["table", "snapshot"])
+@both_tools
 def test_a_newer_backup_is_called_that(
     what: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -218,6 +220,7 @@ def test_missing_permissions(name: str, program: list[str], tmp_path: Path) -> N
     assert refusal([*plain, *program], tmp_path) == expected
 
 
+@both_tools
 def test_a_directory_in_use(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with durable(tmp_path) as server:
         wait_until_ready(server)
@@ -229,8 +232,9 @@ def test_a_directory_in_use(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
 
 
 def events(server: Server) -> list[dict[str, object]]:
-    """Return the warnings and errors in a JSON log, without their times."""
-    lines = [json.loads(line) for line in server.log.splitlines()]
+    """Return the warnings and errors in a JSON log, without their times and the tool's name."""
+    log = server.log.replace(DAEMON_TOOL, REFERENCE_TOOL)
+    lines = [json.loads(line) for line in log.splitlines()]
     return [line | {"time": ""} for line in lines if line["level"] in ("warning", "error")]
 
 
@@ -303,6 +307,7 @@ def test_a_data_directory_adds_the_same_metrics(program: list[str], tmp_path: Pa
 @starts_both
 @pytest.mark.parametrize("name", ["durable", "backup"])
 @pytest.mark.parametrize("commit", test_released.WRITERS)
+@both_tools
 def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
     commit: str, name: str, tmp_path: Path
 ) -> None:
@@ -337,6 +342,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
 
 
 @starts_both
+@both_tools
 def test_a_restore_pauses_grants(program: list[str], tmp_path: Path) -> None:
     path, written, results = tmp_path / "data", tmp_path / "written", []
     words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
@@ -355,12 +361,13 @@ def test_a_restore_pauses_grants(program: list[str], tmp_path: Path) -> None:
     assert results[1] == results[0]
 
 
+@both_tools
 def test_recover_ends_the_pause_of_a_restore(tmp_path: Path) -> None:
     words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
     assert admin(["restore", "--data-dir", str(tmp_path), *words]) == 0
     with durable(tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_TIMED_OUT
-        assert "run `ticketing-admin recover` with a shorter --restart-grace" in server.log
+        assert "admin recover` with a shorter --restart-grace" in server.log
     assert admin(["recover", "--data-dir", str(tmp_path), "--yes", "--restart-grace", "0"]) == 0
     with durable(tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_GRANTED

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,7 +14,7 @@ from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import admin
 from tests.programs.flood import CLIENT_IDS
-from tests.programs.servers import Cluster, Server
+from tests.programs.servers import Cluster, Server, released_server
 from tools import released
 
 pytestmark = pytest.mark.slow
@@ -23,18 +22,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(params=released.COMMITS)
 def old_program(request: pytest.FixtureRequest) -> list[str]:
-    try:
-        source = released.export(request.param) / "server/src"
-    except SystemExit as error:
-        pytest.skip(str(error))
-    return [
-        "env",
-        f"PYTHONPATH={source}",
-        sys.executable,
-        "-m",
-        "ticketing_server",
-        "--engine=python",
-    ]
+    return released_server(request.param)
 
 
 @pytest.fixture

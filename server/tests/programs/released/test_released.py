@@ -17,7 +17,7 @@ from ticketing_server.testing import START_TIMEOUT_S, start_together
 
 from tests.patience import eventually
 from tests.programs.admin_tool import admin
-from tests.programs.marks import only_python
+from tests.programs.marks import both_tools, only_python
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server
 from tools.release import names as released_names
 from tools.release.fixtures import (
@@ -142,6 +142,7 @@ def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
 
 
 @pytest.mark.parametrize("commit", WITH_STOP_FILES)
+@both_tools
 def test_stopped_nodes_stay_stopped_until_they_are_recovered(
     commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -163,6 +164,7 @@ def test_stopped_nodes_stay_stopped_until_they_are_recovered(
             node.kill()
 
 
+@both_tools
 def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
     words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(tmp_path)]
     assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0

@@ -19,7 +19,7 @@ from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import admin
-from tests.programs.marks import starts_none
+from tests.programs.marks import both_tools, starts_none
 from tests.programs.servers import Server, node_settings, run
 from tests.programs.tls.certificate_maker import certificates_of
 
@@ -244,6 +244,7 @@ def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[li
         ]  # fmt: skip
 
 
+@both_tools
 def test_the_admin_command_explains_its_own_certificate(
     admin_words: list[str], files: Files, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -261,6 +262,7 @@ def test_the_admin_command_explains_its_own_certificate(
 
 @starts_none
 @pytest.mark.parametrize("form", BINARY)
+@both_tools
 def test_the_admin_command_names_a_binary_file(
     files: Files, form: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -14,7 +14,6 @@ from random import Random
 from zlib import crc32
 
 import pytest
-from ticketing_server.admin.cli.command import main
 from ticketing_server.admin.cli.errors import DIRECTORY, DONE
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.replica import Replica
@@ -24,6 +23,10 @@ from ticketing_server.raft.messages import FOUND, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Sizes, Store
 
+from tests.programs.admin_tool import admin
+from tests.programs.marks import both_tools, starts_none
+
+pytestmark = [both_tools, starts_none]
 NODE = 7
 CLUSTER = Configuration(b"c" * 16, ((0, NODE), (1, 8), (2, 9)), 3)
 FOUNDING = Entry(1, 1, FOUND, 5, encode_founding(CLUSTER))
@@ -43,7 +46,7 @@ def backup(last_token: int = 1) -> bytes:
 
 def ends(capsys: Capture, *words: str) -> tuple[int, str]:
     """Run a command, and return its exit code and its one-line error message, if any."""
-    code = main(words)
+    code = admin(words)
     text = capsys.readouterr().err
     assert text.count("\n") == (code != DONE), text
     assert code in (DONE, DIRECTORY), text
