@@ -1,33 +1,32 @@
-# A pod that runs ticketing-admin on the volume of a stopped node, for either server. The image of ticketingd has neither that command nor a
-# shell. Build and push the image of deploy/Dockerfile before you need it, and put your registry in front of its name under "image" below.
+# A pod for admin commands on the volume of a stopped node, for either server. Put the name of your nodes' image under "image" below. If that is
+# the image of ticketing-server, also set "command" to [sleep, infinity], and write ticketing-admin in place of /ticketingd admin.
 # These commands assume that the release and the namespace are called ticketing. They have run only against a stand-in for kubectl.
 #
 # Read docs/operate/backup.md first, and set GRACE and TOKEN as it says. In the root of your clone, stop all nodes, and define a function
-# that runs a command on the volume of one slot:
+# that runs an admin command on the volume of one slot:
 #
 #   k() { kubectl --namespace ticketing "$@"; }
 #   k scale statefulset ticketing --replicas 0
 #   k wait --for=delete pod --selector app.kubernetes.io/name=ticketing --timeout 2m
 #   on_volume() (
 #     trap 'k delete pod ticketing-admin' EXIT
-#     sed "s/claimName: .*/claimName: data-ticketing-$1/" deploy/kubernetes-admin.yaml | k create --filename - &&
-#       k wait --for=condition=Ready pod/ticketing-admin --timeout 5m && k exec --stdin ticketing-admin -- sh -c "$2"
+#     sed "s/claimName: .*/claimName: data-ticketing-$1/" deploy/kubernetes-admin.yaml | k create --filename - && shift &&
+#       k wait --for=condition=Ready pod/ticketing-admin --timeout 5m && k exec --stdin ticketing-admin -- /ticketingd admin "$@"
 #   )
 #
 # A pod on a machine that Kubernetes can't reach may still be running. Switch that machine off before you go on.
 #
 # To recover from a lost majority, do a dry run on each surviving volume, and choose the survivor as that page says. Recover only that one,
-# here slot 1, and move the data of the others aside. If a volume is gone, delete its claim instead.
+# here slot 1, and set the data of the others aside. If a volume is gone, delete its claim instead.
 #
-#   on_volume 1 'ticketing-admin recover --data-dir data'
-#   on_volume 1 "ticketing-admin recover --data-dir data --restart-grace $GRACE --tokens-above $TOKEN --yes"
-#   for slot in 0 2; do on_volume $slot 'mv data data-$(date +%s)'; done
+#   on_volume 1 recover --data-dir data
+#   on_volume 1 recover --data-dir data --restart-grace "$GRACE" --tokens-above "$TOKEN" --yes
+#   for slot in 0 2; do on_volume $slot set-aside --data-dir data --yes; done
 #
-# To restore backup.snap instead, move the data of all nodes aside, and restore only slot 0. With five nodes, add --slots 5.
+# To restore backup.snap instead, set the data of all nodes aside, and restore only slot 0. With five nodes, add --slots 5.
 #
-#   for slot in 0 1 2; do on_volume $slot 'mv data data-$(date +%s)'; done
-#   on_volume 0 "cat > backup.snap && ticketing-admin restore --snapshot backup.snap --data-dir data --slot 0 \
-#     --restart-grace $GRACE --tokens-above $TOKEN" < backup.snap
+#   for slot in 0 1 2; do on_volume $slot set-aside --data-dir data --yes; done
+#   on_volume 0 restore --snapshot - --data-dir data --slot 0 --restart-grace "$GRACE" --tokens-above "$TOKEN" < backup.snap
 #
 # Start the nodes only if the command has printed "recovered" or "restored", because empty nodes would form a cluster without tickets:
 #
@@ -52,8 +51,9 @@ spec:
       type: RuntimeDefault
   containers:
     - name: admin
-      image: ticketing-server:0.3.0
-      command: [sleep, infinity]
+      image: ticketingd:0.3.0
+      # The image has no sleep, so a server in memory mode keeps the pod running. It has no use for the volume, and nobody can reach it.
+      command: [/ticketingd, "--listen=127.0.0.1:0", --http-listen=off]
       workingDir: /var/lib/ticketing
       securityContext:
         allowPrivilegeEscalation: false

@@ -10,5 +10,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A ticket on {{ $labels.instance }} has been held for {{ $value | humanizeDuration }}. ticketing-admin tickets lists it first.
+          summary: A ticket on {{ $labels.instance }} has been held for {{ $value | humanizeDuration }}. ticketingd admin tickets lists it first.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#a-key-stays-locked

@@ -37,7 +37,7 @@ groups:
             running ({{ $labels.reason }}).
           description: >-
             The pause needs to last only as long as your clients' longest lease. With a data directory, a restart doesn't shorten it:
-            stop all nodes, and run ticketing-admin recover with a shorter --restart-grace, as docs/operate/backup.md describes. If
+            stop all nodes, and run ticketingd admin recover with a shorter --restart-grace, as docs/operate/backup.md describes. If
             the reason is restart_grace and this server isn't new, it has lost its tickets.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#grants-are-paused
       - alert: TicketingNotReady
@@ -155,7 +155,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            Clients can't reach the leader of the cluster {{ $labels.cluster_id }}. Run ticketing-admin transfer on the leader's machine to
+            Clients can't reach the leader of the cluster {{ $labels.cluster_id }}. Run ticketingd admin transfer on the leader's machine to
             choose another leader.
           description: ticketing check shows which node leads. Afterwards, check that node's firewall and its --advertise address.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#clients-cant-reach-the-leader

@@ -83,7 +83,7 @@ def test_a_link_from_the_released_page_gives_the_same_setup(
         text = re.compile(
             r'(?<=:)\d+\.\d+\.\d+\b(?!\.)| +TICKETING_DATA_DIR: "/var/lib/\S+/data"\n'
         )
-        others = ("install", "backup", "shell")
+        others = ("install", "backup", "shell", "admin")
         return {name: text.sub("", blocks[name]) for name in blocks if name not in others}
 
     earlier = Form(context)

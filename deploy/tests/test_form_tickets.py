@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shutil
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from containers import (
     Container,
     image_command,
     image_environment,
+    local_program,
     loopback_addresses,
     running,
 )
@@ -98,7 +98,7 @@ def test_with_systemd_node_0_has_the_directory_of_the_server(form: Form, tmp_pat
     assert directory(form.fill(nested=True), 1) == f"{durable}/node1"
     blocks = form.fill(grow=True)
     assert directory(blocks, 0) == durable
-    assert blocks["grow"].endswith(f"ticketing-admin grow --slots 3 --data-dir {durable}\n")
+    assert blocks["grow"].endswith(f"ticketingd admin grow --slots 3 --data-dir {durable}\n")
 
 
 @pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose is missing")
@@ -136,9 +136,7 @@ def test_with_compose_node_0_has_the_volume_of_the_server(
     assert blocks["grow"].endswith(f"--data-dir {image_environment()['TICKETING_DATA_DIR']}\n")
 
 
-def test_with_compose_the_other_image_backs_up_and_restores_ticketingd(
-    form: Form, tmp_path: Path
-) -> None:
+def test_with_compose_one_image_backs_up_and_restores(form: Form, tmp_path: Path) -> None:
     blocks = form.fill(platform="compose", tls=False, restart_grace="0")
     file = yaml.safe_load(blocks["compose-0"])
     ((name, service),) = file["services"].items()
@@ -154,15 +152,14 @@ def test_with_compose_the_other_image_backs_up_and_restores_ticketingd(
     def paste(block: str, typed: str = "") -> None:
         """Run what Docker would run in the container."""
         assert f" --volumes-from {file['name']}-{name}-1 " in blocks[block]
-        ((program, image),) = re.findall(r"--entrypoint (\S+) (\S+)", blocks[block])
-        assert f"/deploy/Dockerfile -t {image} " in blocks["image"]
+        program, image = local_program(DAEMON), service["image"]
+        assert blocks["image"].count("docker build") == 1
         stand_ins = f"""
             export TICKETING_ADMIN_ADDRESS={address}:5229
             sudo() {{ mkdir -p "$7"; }}
-            docker() {{ until [ $1 = {image} ]; do shift; done; shift; {program} "$@" < typed; }}
+            docker() {{ until [ $1 = {image} ]; do shift; done; shift; {program} "$@"; }}
         """
-        (tmp_path / "typed").write_text(typed)
-        shell(stand_ins + server.translate(blocks[block]), tmp_path)
+        shell(stand_ins + server.translate(blocks[block]) + typed, tmp_path)
 
     shell(blocks["secrets"], tmp_path)
     blocks["client"] = server.translate(blocks["client"])
@@ -171,7 +168,7 @@ def test_with_compose_the_other_image_backs_up_and_restores_ticketingd(
         paste("backup")
     shutil.rmtree(tmp_path / "data")
     restore = "restore --snapshot backups/ticketing/*.snap --data-dir data --restart-grace 0s"
-    paste("shell", f"ticketing-admin {restore}")
+    paste("admin", f"admin {restore}")
     with running([server]):
         assert not is_granted(blocks, tmp_path)
         assert is_granted(blocks, tmp_path, "another")

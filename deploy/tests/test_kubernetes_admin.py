@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 import re
+import shlex
 from pathlib import Path
 
 import pytest
 import yaml
-from containers import DAEMON, DEPLOY, dockerfile, is_granted, loopback_addresses, running
+from containers import (
+    DAEMON,
+    DEPLOY,
+    REFERENCE,
+    dockerfile,
+    image_command,
+    is_granted,
+    local_program,
+    loopback_addresses,
+    running,
+)
 from form import shell
 from manifests import EXISTING, WRITABLE, nodes_of, of_kind, parse, render
 
@@ -20,7 +31,7 @@ kubectl() {
     shift 2
     case $1 in
         create) sed -n 's/^ *claimName: data-ticketing-//p' > slot ;;
-        exec) shift 4; (cd "$(cat slot)" && "$@") ;;
+        exec) shift 5; (cd "$(cat slot)" && "$PROGRAM" "$@") ;;
         delete) rm slot ;;
     esac
 }
@@ -34,7 +45,8 @@ def test_the_pod_has_the_user_and_the_volume_of_a_node() -> None:
     node = nodes["spec"]["template"]["spec"]
     assert pod["securityContext"] == node["securityContext"]
     (container,), (claim,) = pod["containers"], nodes["spec"]["volumeClaimTemplates"]
-    assert container["image"] == node["containers"][0]["image"]
+    assert container["image"] == node["containers"][0]["image"].replace(REFERENCE, DAEMON)
+    assert container["command"][:1] == image_command(DAEMON)
     assert container["volumeMounts"] == node["containers"][0]["volumeMounts"][:1]
     assert [container["workingDir"]] == dockerfile(DAEMON)["VOLUME"] == [WRITABLE]
     name = f"{claim['metadata']['name']}-{nodes['metadata']['name']}-0"
@@ -55,12 +67,16 @@ def test_a_key_stays_held_through_a_recovery_and_a_restore(tmp_path: Path) -> No
     for node in nodes:
         node.replaced = {**node.replaced, "127.0.0.1": node.address}
     url = f"ticketing://{addresses[0]}:5225"
+    program = local_program(DAEMON)
+    stop = f"PROGRAM={program}\n{stop}"
+    idle = yaml.safe_load(FILE.read_text())["spec"]["containers"][0]["command"][1:]
+    assert "would start" in shell(f"{program} --check {shlex.join(idle)}", tmp_path)
     with running(nodes):
         assert is_granted(url, SECRET, "held")
         # Slot 1 will be the survivor, and may learn of the grant after the client does.
-        admin = f"ticketing-admin --address {addresses[1]}:5229"
+        admin = f"{program} admin --address {addresses[1]}:5229"
         shell(f"until {admin} tickets | grep -q held; do :; done", tmp_path)
-        shell(f"{admin} snapshot backup.snap", tmp_path)
+        shell(f"{admin} snapshot - > backup.snap", tmp_path)
 
     # A dry run exits with 2, and a terminal goes on after it.
     assert "recovered" in shell(f"set +e\n{KUBECTL}{stop}{recover}{start}", tmp_path)

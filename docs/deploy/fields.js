@@ -258,7 +258,7 @@ const GROUPS = [
       { name: "client-ca", label: "Clients must present a certificate", type: "checkbox", applies: (plan) => plan.hasTls },
       {
         name: "admin",
-        label: "Allow ticketing-admin on the server's machine",
+        label: "Allow admin commands on the server's machine",
         type: "checkbox",
         initial: "on",
         hint: () => "Backups and forced releases need it.",

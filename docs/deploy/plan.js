@@ -159,7 +159,7 @@ class Plan {
   }
 
   /**
-   * Node 0 has the directory of a durable server, so that it finds the tickets after `ticketing-admin grow`.
+   * Node 0 has the directory of a durable server, so that it finds the tickets after `grow`.
    * @param {Member} node
    */
   dataOf(node) {

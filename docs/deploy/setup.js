@@ -31,7 +31,7 @@ function chained(commands) {
  * @param {Plan} plan
  */
 function pythonCommands(plan) {
-  // With Compose, ticketing-admin runs in a container.
+  // With Compose, admin commands run in a container.
   const extras = plan.platform === "compose" ? "" : "[fast,admin]";
   const packages = [`./${CLONE}/server${extras}`, `./${CLONE}/clients/python`].map(shellWord);
   const programs = [REFERENCE, "ticketing-admin", "ticketing"].map((name) => `${plan.venv}/bin/${name}`);
@@ -72,7 +72,7 @@ function installStep(plan) {
     title: "Install",
     text:
       `You need ${new Intl.ListFormat("en").format(["Linux", "a clone of the repository", ...needs])}.` +
-      (hasRust && !plan.isMemory ? " Python is for the command ticketing, and for ticketing-admin, which backs up and recovers the data." : "") +
+      (hasRust && !plan.isMemory ? " Python is for the command ticketing, which checks the result." : "") +
       ` Run ${isSplit ? "the first block" : needsRoot ? "this as root" : "this"} in the root of the clone${machines}.` +
       ` It moves to the folder ${SETUP} next to the clone. Run all later steps there, also in new terminals.` +
       " If you already have a folder from these steps, start in that folder instead." +

@@ -128,16 +128,16 @@ function serviceOf(plan, node) {
 }
 
 /**
- * Returns the start of a command that runs a program in the image of ticketing-server. That of ticketingd has no other programs.
+ * Returns the start of an admin command that runs in a new container of the server's image.
  * @param {Plan} plan
  * @param {string[][]} options
  */
-function adminContainer(plan, options, program = "ticketing-admin") {
-  const isLocal = plan.isDaemon || plan.isImageLocal;
+function adminContainer(plan, options) {
+  const image = `${plan.image}:${SERVER.version}`;
   return [
-    ["docker", "run", "--rm", ...(isLocal ? ["--pull", "never"] : []), ...options[0]],
+    ["docker", "run", "--rm", ...(plan.isImageLocal ? ["--pull", "never"] : []), ...options[0]],
     ...options.slice(1),
-    ["--entrypoint", program, `${plan.isDaemon ? REFERENCE : plan.image}:${SERVER.version}`],
+    plan.isDaemon ? [image, "admin"] : ["--entrypoint", "ticketing-admin", image],
   ];
 }
 
@@ -189,10 +189,6 @@ function imageStep(plan) {
   } else if (plan.platform === "helm") {
     text = "The image's name must start with your registry.";
     lines.push(`docker push ${image}`);
-  }
-  if (plan.isDaemon && !plan.isMemory && plan.platform === "compose") {
-    lines.push(build(SERVER.images[REFERENCE], `${REFERENCE}:${SERVER.version}`));
-    text = "Each machine needs both images, and these commands need the clone. The second image has ticketing-admin, which backs up and recovers the data.";
   }
   text += " This project has never built an image: its tests run the servers with these settings, but without containers.";
   return { title: "Build the image", text, blocks: [{ id: "image", name: "Build command", lines }] };
@@ -250,16 +246,16 @@ function composeAdminStep(plan) {
     ["snapshot", "--secret-file", `/etc/ticketing/${plan.secrets["admin-secret-file"]}`],
   ]);
   const backup = [`sudo install -d -m 700 -o ${SERVER.imageUser} ${BACKUPS}`, `${snapshot.join("\n")} ${BACKUPS}/$(date +%F-%H%M%S).snap`];
-  const shell = commandLines(adminContainer(plan, [...volumes, ["--interactive", "--tty"]], "sh"));
+  const run = commandLines(adminContainer(plan, volumes)).map((line) => `  ${line}`);
   return {
     title: "Later: back up, restore or recover",
     text:
-      `ticketing-admin runs in a container of its own, with the volumes of ${plan.isCluster ? "a node, here node 0" : "the server"}.` +
-      ` To restore or recover, stop ${plan.isCluster ? "all nodes" : "the server"} with “docker compose stop”, and open the shell.` +
-      ` There, follow docs/operate/backup.md, with ${SERVER.imageData} as the data directory.`,
+      `Admin commands run in a container of their own, with the volumes of ${plan.isCluster ? "a node, here node 0" : "the server"}.` +
+      ` To restore or recover, stop ${plan.isCluster ? "all nodes" : "the server"} with “docker compose stop”, and define the function below.` +
+      ` Then follow docs/operate/backup.md, with “admin” in place of “ticketingd admin”, and ${SERVER.imageData} as the data directory.`,
     blocks: [
       ...(plan.hasAdmin ? [{ id: "backup", name: "Backup of the running server", lines: backup }] : []),
-      { id: "shell", name: "Shell with ticketing-admin", lines: shell },
+      { id: "admin", name: "Shell function for admin commands", lines: ["admin() {", `${run.join("\n")} "$@"`, "}"] },
     ],
     isFolded: true,
   };
@@ -315,7 +311,8 @@ function helmSteps(plan) {
 function growStep(plan) {
   const grow = ["grow", "--slots", String(plan.size), "--data-dir"];
   const container = [...adminContainer(plan, [["--volume", `${DURABLE_VOLUME}:${SERVER.stateDirectory}`]]), [...grow, SERVER.imageData]];
-  const here = commandLines([[installed(plan, "ticketing-admin"), ...grow, plan.data]]);
+  const tool = plan.isDaemon ? [installed(plan, DAEMON), "admin"] : [installed(plan, "ticketing-admin")];
+  const here = commandLines([[...tool, ...grow, plan.data]]);
   /** @type {Record<string, [string, string[]]>} */
   const ways = {
     command: ["Stop the durable server, and run this in its folder.", here],

@@ -27,13 +27,15 @@ def daemon() -> Path:
 @pytest.fixture(params=[REFERENCE, DAEMON])
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
     """The machines. A test runs once with each server, unless it is in `NOT_WITH_DAEMON`."""
-    if request.param == DAEMON and (reason := NOT_WITH_DAEMON.get(request.node.originalname)):
+    program, *traits = request.param.split("+")
+    if program == DAEMON and (reason := NOT_WITH_DAEMON.get(request.node.originalname)):
         pytest.skip(reason)
     if os.geteuid() != 0:
         pytest.skip("machines with their own network and /etc need root")
     if missing := [program for program in PROGRAMS if shutil.which(program) is None]:
         pytest.skip(f"these programs are missing: {', '.join(missing)}")
-    with closing(Site(tmp_path, request.param, request.getfixturevalue("daemon"))) as made:
+    with closing(Site(tmp_path, program, request.getfixturevalue("daemon"))) as made:
+        made.has_only_daemon, made.has_mounts = "alone" in traits, "mount" in traits
         yield made
 
 

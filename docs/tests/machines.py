@@ -24,9 +24,11 @@ from tools.environments import ROOT
 WAIT_S = 90 * float(os.environ.get("TEST_TIME_SCALE", "1"))
 NAMES = "abcde"
 REFERENCE, DAEMON = "ticketing-server", "ticketingd"
+ADMIN = "ticketingd admin"
 PYTHONPATH = os.environ.get("PYTHONPATH", "")
 PROGRAMS = ("unshare", "nsenter", "setpriv", "ip", "nft", "curl", "useradd", "openssl", "cc")
-_PATH = f"{Path(__file__).with_name('bin')}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+_BIN = Path(__file__).with_name("bin")
+_PATH = f"{_BIN}:{Path(sys.executable).parent}:{os.environ['PATH']}"
 _BOOT = """
     cp -a /etc etc; mkdir -p lib/service; chmod 777 lib/service; chmod 755 lib
     mount --bind etc /etc; mount --bind lib /var/lib
@@ -75,6 +77,8 @@ class Machine:
 
     def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
         """Run commands as root, up to the first that fails."""
+        if self._installed() == REFERENCE:
+            script = script.replace(ADMIN, "ticketing-admin")  # As admin.md says.
         pid = self.init.pid
         enter = [
             "nsenter",
@@ -94,6 +98,11 @@ class Machine:
             check=False,
         )
 
+    def _installed(self) -> str:
+        unit = self.folder / "etc/systemd/system/ticketing.service"
+        found = unit.exists() and re.search(r"(?m)^ExecStart=.*/(.*)", unit.read_text())
+        return found[1] if found else self.program
+
     def run(self, script: str, code: int = 0) -> str:
         """Run commands, check their exit code, and return what they print."""
         done = self.attempt(script)
@@ -101,7 +110,7 @@ class Machine:
         return done.stdout
 
     def admin(self, words: str, code: int = 0) -> str:
-        return self.run(f"ticketing-admin --secret-file /etc/ticketing/admin-secret {words}", code)
+        return self.run(f"{ADMIN} --secret-file /etc/ticketing/admin-secret {words}", code)
 
     def get(self, path: str) -> str:
         """Return the body of an HTTP page, or "" if the server doesn't answer."""
@@ -170,6 +179,11 @@ class Site:
         """The machines run `program`, and have the build `daemon` of ticketingd."""
         self.folder, self.program = folder, program
         self._path = f"{_PATH}:{daemon.parent}"
+        self._daemon = daemon
+        self.has_only_daemon = False
+        """Whether ticketingd is the only program of this project on the nodes that `add` makes."""
+        self.has_mounts = False
+        """Whether their data directories are mount points."""
         self.machines: list[Machine] = []
         self.office = Machine(folder / "office", "192.0.2.100")
         self.office.run(f"""
@@ -209,7 +223,16 @@ class Site:
         machine = self.connect()
         shutil.copytree(self.office.home, machine.home, dirs_exist_ok=True)
         machine.run("rm certs/ca.key; cp certs/ca.pem certs/server.pem certs/server.key secrets")
+        if self.has_only_daemon:
+            machine.variables["PATH"] = (
+                f"{_BIN}:{self._daemon.parent}:/usr/sbin:/usr/bin:/sbin:/bin"
+            )
+            machine.run("command -v ticketing-admin ticketing-server", code=1)
         machine.run(_setup_blocks()[1])
+        if self.has_mounts:
+            data = "/var/lib/ticketing"
+            machine.run(f"install -d -m 700 -o ticketing -g ticketing {data} {data}/lost+found")
+            assert "busy" in machine.run(f"mount --bind {data} {data}; mv {data} {data}-1", code=1)
         machine.set(slot=str(slot))
         machine.install()
         return machine
@@ -256,7 +279,7 @@ class Site:
             machine.run("systemctl stop ticketing")
         for machine in others:
             machine.run("find /var/lib/ticketing -mindepth 1 -delete")
-        first.run("ticketing-admin restore --snapshot backup.snap --data-dir /var/lib/ticketing")
+        first.run("ticketingd admin restore --snapshot backup.snap --data-dir /var/lib/ticketing")
         self.start(others)
         old.boot()
         eventually(lambda: all("two_clusters" in it.log for it in (first, old)), "both log it")

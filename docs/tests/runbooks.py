@@ -16,7 +16,8 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from machines import Machine
+import pytest
+from machines import ADMIN, DAEMON, REFERENCE, Machine
 from ticketing_server.settings.table import SETTINGS
 
 from tools.environments import ROOT
@@ -36,6 +37,10 @@ NOT_WITH_DAEMON = {
     "test_the_admin_port_of_each_server_admits_its_clients": _MOVES,
 }
 """The tests whose machines don't start with ticketingd, and why. All others run with both."""
+in_an_emergency = pytest.mark.parametrize(
+    "site", [f"{REFERENCE}+mount", f"{DAEMON}+alone", f"{DAEMON}+alone+mount"], indirect=True
+)
+"""Runs a test on nodes that have only ticketingd, and with data directories on mount points."""
 _BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 _PLACEHOLDER = re.compile(r"[A-Z]+")
 
@@ -100,7 +105,7 @@ class Reader:
 
     def admin(self, machine: Machine, words: str, code: int = 0) -> str:
         """Run a command that a sentence names."""
-        self.saw(f"ticketing-admin {words}")
+        self.saw(f"{ADMIN} {words}")
         return self.saw(machine.admin(words, code))
 
     def get(self, machine: Machine, path: str) -> str:

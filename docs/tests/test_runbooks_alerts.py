@@ -86,7 +86,7 @@ def test_a_transfer_gets_around_a_blocked_leader(site: Site, reader: Reader, blo
         office.run(NEW_CLIENTS)
 
     alert = prometheus.expect("TicketingLeaderUnreachable")
-    assert "ticketing-admin transfer" in alert["summary"]
+    assert "ticketingd admin transfer" in alert["summary"]
     assert alert["runbook_url"].endswith(f"{PAGE}#clients-cant-reach-the-leader")
     assert reader.run(readyz, *machines).count("ready\n") == 3
     assert f"{leader.host}:5225" in reader.run(check, office, code=69)

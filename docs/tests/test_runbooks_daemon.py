@@ -168,6 +168,7 @@ def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> No
     for path in ("/status", "/readyz"):
         reader.get(b, path)
     reader.admin(b, "status")
+    reader.run(f"ticketing-admin --secret-file {ADMIN_SECRET} status", b)
 
     a.set(listen_v3="")
     a.run("""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=Node \\
@@ -198,8 +199,9 @@ def test_each_server_starts_from_the_backup_of_the_other(server: Machine, reader
 def test_the_admin_port_of_each_server_admits_its_clients(server: Machine, reader: Reader) -> None:
     def administer() -> None:
         reader.admin(server, "status")
+        reader.run(f"ticketing-admin --secret-file {ADMIN_SECRET} status", server)
         for variable in (f"SECRET_FILE={ADMIN_SECRET}", f"SECRET=$(cat {ADMIN_SECRET})"):
-            reader.run(f"TICKETING_ADMIN_{variable} ticketing-admin status", server)
+            reader.run(f"TICKETING_ADMIN_{variable} ticketingd admin status", server)
 
     def post(*headers: str, content_type: str = "application/proto", method: str = "Status") -> int:
         bearer = f"authorization: Bearer $(cat {ADMIN_SECRET})"

@@ -6,13 +6,16 @@ import re
 
 import pytest
 from machines import Machine, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, in_an_emergency
 from test_runbooks_recovery import RESTORE, choose, files_of
 
 pytestmark = pytest.mark.slow
+SET_ASIDE = "nodes.md#set-a-data-directory-aside"
+BRING_BACK = "nodes.md#bring-the-files-back"
 MOVE = "nodes.md#changing-a-nodes-address"
 
 
+@in_an_emergency
 @follows("nodes.md", "nodes.md#replacing-a-node")
 def test_a_node_is_replaced_but_never_a_majority(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
@@ -37,6 +40,26 @@ def test_a_node_is_replaced_but_never_a_majority(site: Site, reader: Reader) -> 
     eventually(lambda: b.get("/readyz") != "ready\n", "the last node has no leader")
     reader.run(replace, c, code=22)
     assert "identity" in files_of(c)
+
+
+@in_an_emergency
+@follows(SET_ASIDE, BRING_BACK)
+def test_files_that_were_set_aside_come_back(site: Site, reader: Reader) -> None:
+    server = site.single()
+    token = site.take("held")
+    (block,) = reader.blocks(SET_ASIDE)
+    assert "in use" in server.run(block.splitlines()[1], code=4)
+    assert "would move" in server.run(block.replace(" --yes", ""), code=2)
+    reader.run(block, server)
+    site.start([server])
+    assert server.status()["tickets"] == 0
+    reader.run(*reader.blocks(BRING_BACK), server)
+    assert site.is_refused("held")
+    assert site.take() > token
+    server.run("systemctl stop ticketing")
+    server.set(data_dir="/var/lib/ticketing/set-aside/2")
+    site.start([server])
+    assert server.status()["tickets"] == 0
 
 
 @follows("nodes.md#if-a-data-directory-is-lost")
@@ -189,6 +212,7 @@ def test_going_back_from_a_higher_table_version_needs_the_backup(
     for machine in machines:
         machine.install("cab426a")
     choose(reader, a, token, grace="1s")
+    restore = restore.replace("ticketingd admin", "ticketing-admin")
     reader.run(restore.replace(' --tokens-above "$TOKEN"', ""), a)
     reader.run(start, *machines)
     assert site.take() > token

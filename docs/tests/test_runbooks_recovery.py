@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 from machines import NAMES, Machine, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, in_an_emergency
 
 pytestmark = pytest.mark.slow
 CHOOSE = "backup.md#choose-the-grace-and-the-lowest-token"
@@ -47,6 +47,7 @@ def files_of(machine: Machine) -> set[str]:
     return {path.name for path in (machine.folder / "lib/ticketing").iterdir()}
 
 
+@in_an_emergency
 @follows("backup.md", CHOOSE, RESTORE)
 def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     site: Site, reader: Reader
@@ -73,12 +74,13 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     site.leader()
     assert site.is_refused("in-the-backup")
 
-    printed = a.run("ticketing-admin restore --snapshot backup.snap --data-dir default")
+    printed = a.run("ticketingd admin restore --snapshot backup.snap --data-dir default")
     assert re.search(r"nothing for (1d|24h)", printed)
-    zero = "ticketing-admin restore --snapshot backup.snap --data-dir zero --restart-grace 0s"
+    zero = "ticketingd admin restore --snapshot backup.snap --data-dir zero --restart-grace 0s"
     assert "as soon as" in a.run(reader.saw(zero))
 
 
+@in_an_emergency
 @follows(RECOVER, "backup.md#shorten-a-pause")
 def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: Reader) -> None:
     a, b, c = machines = site.cluster()
@@ -104,6 +106,17 @@ def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: 
     assert pause_s(site) == 0
     assert site.take("free") > highest
     assert site.is_refused("held")
+
+
+@follows("backup.md#use-a-pipe")
+def test_a_backup_goes_through_pipes(site: Site, reader: Reader) -> None:
+    server = site.single()
+    site.take("held")
+    server.profile = "export TMPDIR=$PWD"
+    (block,) = reader.blocks("backup.md#use-a-pipe")
+    assert "restored: 1 tickets" in reader.run(block, server)
+    server.run("systemctl stop ticketing")
+    reader.run(block, server, code=3)
 
 
 def test_the_pause_of_a_single_server_is_shortened(site: Site, reader: Reader) -> None:
@@ -204,6 +217,7 @@ def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
     reader.saw(a.log + c.log)
 
 
+@in_an_emergency
 @follows("grow.md", "grow.md#from-one-durable-server-to-a-cluster")
 def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) -> None:
     a = site.single()
@@ -214,8 +228,8 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     a.admin("snapshot backup.snap")
     grow, start = reader.blocks("grow.md#from-one-durable-server-to-a-cluster")
     reader.run(grow, a)
-    a.run("ticketing-admin restore --snapshot backup.snap --data-dir copy")
-    assert "slot 4" in a.run(reader.saw("ticketing-admin grow --data-dir copy --slot 4 --slots 5"))
+    a.run("ticketingd admin restore --snapshot backup.snap --data-dir copy")
+    assert "slot 4" in a.run(reader.saw("ticketingd admin grow --data-dir copy --slot 4 --slots 5"))
     a.run("systemctl start ticketing", code=1)
     assert "--cluster" in a.log.splitlines()[-1]
     a.run("cp ticketing/deploy/systemd/node.env /etc/ticketing/environment")
@@ -229,6 +243,7 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     assert site.is_refused("held")
 
 
+@in_an_emergency
 @follows("grow.md#from-three-nodes-to-five")
 def test_three_nodes_become_five(site: Site, reader: Reader) -> None:
     old = site.cluster()
@@ -255,5 +270,5 @@ def test_three_nodes_become_five(site: Site, reader: Reader) -> None:
     old[1].crash()
     assert site.take() > token
     assert site.is_refused("held")
-    refused = old[0].run(reader.saw("ticketing-admin grow --data-dir /var/lib/ticketing"), code=4)
+    refused = old[0].run(reader.saw("ticketingd admin grow --data-dir /var/lib/ticketing"), code=4)
     assert "already belongs to a cluster" in refused

@@ -155,7 +155,7 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
 
     reader.understands("name secret", "name:exact")
     stale = f"TICKETING_ADMIN_SECRET={'x' * 16} TICKETING_ADMIN_SECRET_FILE=admin-secret"
-    refusal = reader.saw(server.run(f"{stale} ticketing-admin status", code=6))
+    refusal = reader.saw(server.run(f"{stale} ticketingd admin status", code=6))
     assert "came from TICKETING_ADMIN_SECRET, which overrides" in refusal
 
     server.run("systemctl stop ticketing")

@@ -43,12 +43,13 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     slot = (machines.index(leader) + 1) % 3
     reader.admin(leader, f"transfer --to {slot}")
     eventually(lambda: site.leader() is machines[slot], "the other node leads")
-    status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketing-admin status"
+    status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketingd admin status"
     reader.run(f"TICKETING_ADMIN_ADDRESS=127.0.0.1:5229 {status}", leader)
     reader.admin(leader, "drain")
     assert leader.exit_code() == 0
     leader.admin("status", code=3)
     reader.admin(leader, "--help")
+    reader.run("ticketing-admin --help; ticketing-server --version", leader)
 
 
 @follows("console.md", "console.md#actions")
