@@ -109,6 +109,7 @@ nav:
   - Run:
       - docs/server.md
       - docs/cluster.md
+      - docs/relays.md
       - docs/kubernetes.md
       - docs/deploy.md
       - docs/checklist.md

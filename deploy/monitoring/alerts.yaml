@@ -135,8 +135,9 @@ groups:
           description: A majority of its nodes must be running, and answer each other in time. Each node's page /readyz gives the reason.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#the-cluster-has-no-leader
       - alert: TicketingLeaderUnreachable
-        # Either a client keeps coming back to the followers, or they send new clients to a leader that welcomes none. A leader that has
-        # just died may have welcomed clients since its last scrape. This rule must follow TicketingNoLeader, whose state it reads.
+        # Either a client keeps coming back to the followers, even if they relay for it, or they send new clients to a leader that welcomes
+        # none. A leader that has just died may have welcomed clients since its last scrape. This rule must follow TicketingNoLeader, whose
+        # state it reads.
         expr: >-
           (
             sum by (job, cluster_id) (ticketing_returning_clients * on (job, instance) group_left (cluster_id) ticketing_raft_cluster_info) > 0

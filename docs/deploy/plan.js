@@ -98,6 +98,7 @@ class Plan {
   /** @param {string} name The name of a setting that has its own field. */
   accepts(name) {
     if (name === "failover-grace") return !this.isMemory;
+    if (name === "relay") return this.isCluster;
     return !(this.isDaemon && SERVER.notInDaemon.includes(name));
   }
 

@@ -28,6 +28,17 @@ const SERVER = {
   "usualLease": "30s",
   "settings": [
     {
+      "name": "relay",
+      "default": "on",
+      "takes": "on or off",
+      "about": "whether a follower passes a client's connection on to the leader, if the client can't reach the leader itself; off also makes a leader refuse such connections",
+      "kind": "choice",
+      "choices": [
+        "on",
+        "off"
+      ]
+    },
+    {
       "name": "failover-grace",
       "default": "5s",
       "takes": "a duration from 0 to 1h, with its unit (ms, s, m, h, d)",

@@ -254,11 +254,12 @@ class Site:
                 assert machine.runs_daemon() == (self.program == DAEMON)
         self.use(machines)
 
-    def cluster(self, commit: str = "") -> list[Machine]:
+    def cluster(self, commit: str = "", **settings: str) -> list[Machine]:
         """Start three nodes of a release, or by default of the current server."""
         machines = [self.add(slot) for slot in range(3)]
         for machine in machines:
             machine.install(commit)
+            machine.set(**settings)
         self.start(machines)
         return machines
 

@@ -63,12 +63,18 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
     prometheus.wait_for("ticketing_redirected_clients_total > 2")
     assert not prometheus.fired()
     assert "client_returns" not in logs(site)
+    assert "client_relayed" not in logs(site)
 
 
-@pytest.mark.parametrize("blocked", ["every packet", "new connections"])
+@pytest.mark.parametrize(
+    ("blocked", "relay"),
+    [("every packet", "on"), ("new connections", "on"), ("new connections", "off")],
+)
 @follows(PAGE, f"{PAGE}#no-client-gets-a-lock", f"{PAGE}#clients-cant-reach-the-leader")
-def test_a_transfer_gets_around_a_blocked_leader(site: Site, reader: Reader, blocked: str) -> None:
-    machines, office = site.cluster(), site.office
+def test_a_transfer_gets_around_a_blocked_leader(
+    site: Site, reader: Reader, blocked: str, relay: str
+) -> None:
+    machines, office = site.cluster(relay=relay), site.office
     token = site.take("held")
     check, readyz = reader.blocks(PAGE)
     reader.run(check, office)
@@ -90,12 +96,15 @@ def test_a_transfer_gets_around_a_blocked_leader(site: Site, reader: Reader, blo
     assert alert["runbook_url"].endswith(f"{PAGE}#clients-cant-reach-the-leader")
     assert reader.run(readyz, *machines).count("ready\n") == 3
     assert f"{leader.host}:5225" in reader.run(check, office, code=69)
-    assert not is_granted(site)
-    if blocked == "every packet":
+    assert is_granted(site) == (relay == "on")
+    if relay == "on":
+        gauges = "".join(machine.get("/metrics") for machine in machines)
+        assert reader.saw("ticketing_relayed_connections") in gauges
+        assert f"{reader.saw('client_relayed')} peer={office.address}:" in logs(site)
         warning = next(line for line in logs(site).splitlines() if "client_returns" in line)
         assert f"{leader.host}:5225" in reader.saw(warning)
     else:
-        reader.understands("client_returns")
+        reader.understands("client_returns", "client_relayed", "ticketing_relayed_connections")
 
     (transfer,) = reader.blocks(f"{PAGE}#clients-cant-reach-the-leader")
     reader.run(transfer, leader)

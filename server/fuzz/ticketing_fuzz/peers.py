@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any, cast
 
 from ticketing_server.driver.peers.connection import Channel
@@ -13,13 +15,17 @@ from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import (
     BULK,
     CONTROL,
+    RELAY,
     Handshake,
     Hello,
     PeerRefused,
     decode_card,
     decode_opening,
 )
-from ticketing_server.peers.messages import Found, PeerHello
+from ticketing_server.peers.messages import CardExtras, Found, PeerHello
+from ticketing_server.peers.relays import RelayOpening
+from ticketing_server.protocol.constants_gen import GREETING_BYTES, GREETING_MAGIC
+from ticketing_server.protocol.formats_gen import PROTECTION_SECRET
 from ticketing_server.raft import messages as raft
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.settings.addresses import Address
@@ -37,7 +43,8 @@ The fuzz target completes the frame by adding the length and a valid checksum.
 CARD = 64
 """If a fuzz step has this flag, its data is parsed as a peer's card.
 
-The card is the part of the handshake that is sent only to authenticated peers.
+The card is the part of the handshake that is sent only to authenticated peers. The data is also
+presented as the card of a relay, and as the bytes with which a leader answers a relay.
 """
 _CLUSTER = b"c" * 16
 _FILE_BYTES_MAX = 1 << 20
@@ -131,6 +138,20 @@ class _Host:
         """Ignore the event."""
 
 
+class _Relays:
+    """A stub for the leader's end of relays, which checks the client's address."""
+
+    def adopt(self, transport: Any, address: str) -> bool:
+        assert re.fullmatch(r"[!-~]+", address), "an address could forge a line in the log"
+        return True
+
+    def peer_down(self, slot: int) -> None:
+        """Ignore the event."""
+
+    def secret_removed(self) -> None:
+        """Ignore the event."""
+
+
 def _hello(channel: int, pair: int) -> Hello:
     return Hello(channel, pair, bytes(32), 7, 1, 0, 3, False, _CLUSTER, b"127.0.0.1:1", (1, 1))
 
@@ -141,9 +162,9 @@ def _connect(peers: Peers) -> Channel:
     return channel
 
 
-def _prove(channel: Channel, number: int) -> None:
+def _prove(channel: Channel, number: int, hello: Callable[[int, int], Hello] = _hello) -> None:
     """Act as the node in slot 0, and complete the handshake with the correct secret."""
-    dialer = Handshake(_hello, (SECRET,), dialed=(number, 9, 1))
+    dialer = Handshake(hello, (SECRET,), dialed=(number, 9, 1))
     said = dialer.begin()
     while said:
         channel.data_received(said)
@@ -152,11 +173,30 @@ def _prove(channel: Channel, number: int) -> None:
         said = b"".join(dialer.receive(frame) for frame in frames.FrameReader().feed(answer))
 
 
-def _read_card(card: bytes) -> None:
-    try:
-        decode_card(decode_opening(_hello(CONTROL, 3).opening()), card)
-    except PeerRefused:
-        return
+def _offer_relay(peers: Peers, card: bytes) -> None:
+    channel = _connect(peers)
+    with suppress(PeerRefused):
+        said = decode_card(decode_opening(_hello(RELAY, 9).opening()), card)
+        _prove(channel, RELAY, lambda *_: said)
+        is_fit = (said.node_id, said.run, said.protection) == (7, 1, PROTECTION_SECRET)
+        assert is_fit or not channel.is_adopted, "a stranger's relay was accepted"
+    assert channel.pair is None, "a relay became part of a pair"
+    channel.connection_lost(None)
+
+
+def _answer_relay(data: bytes) -> None:
+    """Give a follower's new relay this data before its handshake, and after it."""
+    own = _hello(RELAY, 9)._replace(node_id=8, slot=1)
+    for is_authenticated in (False, True):
+        opening = RelayOpening(Handshake(_hello, (SECRET,), dialed=(RELAY, 9, 1)))
+        leader = Handshake(lambda *_: own, (SECRET,), dialed=None)
+        said = opening.handshake.begin()
+        while said and is_authenticated:
+            said = opening.receive(b"".join(map(leader.receive, frames.FrameReader().feed(said))))
+        with suppress(frames.BadFrame, PeerRefused):
+            opening.receive(data)
+        is_greeting = len(data) >= GREETING_BYTES and data.startswith(GREETING_MAGIC)
+        assert opening.is_greeted == (is_authenticated and is_greeting), "a greeting is misjudged"
 
 
 def run(data: bytes) -> None:
@@ -164,8 +204,9 @@ def run(data: bytes) -> None:
 
     Two are an authenticated peer's control and bulk connections. The third is unauthenticated.
     """
-    settings = PeerSettings(8, 1, (Address("127.0.0.1", 1),) * 3)
+    settings = PeerSettings(8, 1, (Address("127.0.0.1", 1),) * 3, protection=PROTECTION_SECRET)
     peers = Peers(settings, PeerKeys((SECRET,)), _Host())
+    peers.relays = _Relays()
     peers.loop = cast(asyncio.AbstractEventLoop, _Loop())
     channels = [_connect(peers) for _ in (CONTROL, BULK, STRANGER)]
     for number in (CONTROL, BULK):
@@ -173,7 +214,8 @@ def run(data: bytes) -> None:
     assert channels[CONTROL].pair is not None, "the pair is up"
     for what, fed in unpack(data):
         if what & CARD:
-            _read_card(fed)
+            _offer_relay(peers, fed)
+            _answer_relay(fed)
             continue
         channel = channels[what % len(channels)]
         if fed and not channel.transport.is_closed:
@@ -217,3 +259,7 @@ def seeds() -> Iterator[bytes]:
             yield pack((number + 3 * WHOLE, frame[8:]))
     yield pack((BULK, b"".join(whole)))
     yield pack((CARD, _hello(CONTROL, 3).card()))
+    newest = _hello(RELAY, 9)._replace(extras=CardExtras(is_alone=False), serves_version_3=False)
+    yield pack((CARD, newest._replace(protection=PROTECTION_SECRET).card()))
+    yield pack((CARD, GREETING_MAGIC.ljust(GREETING_BYTES)))
+    yield pack((STRANGER, frames.frame(frames.HELLO, newest.opening())))

@@ -160,6 +160,7 @@ class Service:
                 await self.driver.start(
                     self.server.begin_turn, peers, keys, self._console_address()
                 )
+                self._start_relays(self.driver)
             await self.server.start()
             if not peers:
                 await self._bind_http()
@@ -254,6 +255,13 @@ class Service:
                 raise UnusableDirectory(f"data directory {path} can't be used: {cause}") from error
             reason = error.strerror or str(error)
             raise DiskError(f"data directory {path} can't be read or written: {reason}") from error
+
+    def _start_relays(self, driver: ClusterDriver) -> None:
+        if driver.peers is not None and driver.peers.settings.protection:
+            from ticketing_server.driver.relays.relays import Relays
+
+            driver.peers.relays = relays = Relays(self.server, driver.peers, driver.node.serving)
+            self.server.use_relays(relays)
 
     def _fail(self, code: int, reason: str) -> None:
         """Stop the process with this exit code, without sending anything more to clients."""

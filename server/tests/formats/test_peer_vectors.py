@@ -7,8 +7,9 @@ from unittest.mock import Mock
 import pytest
 from ticketing_server.driver.peers.connection import Pair
 from ticketing_server.peers import frames
-from ticketing_server.peers.handshake import BULK, Handshake, Hello, refused_by_peer
+from ticketing_server.peers.handshake import Handshake, Hello, refused_by_peer
 from ticketing_server.peers.messages import CardExtras, Found
+from ticketing_server.protocol import formats_gen as formats
 from ticketing_server.raft import messages
 from ticketing_spec.formats.codec import Values
 
@@ -118,8 +119,11 @@ def hello_of(opening: Values, card: Values) -> Hello:
     more = None
     if extras := card.get("extras"):
         more = CardExtras(**extras | {"succession": values.succession(extras["succession"])})
+    if "protection" in card:
+        card = card | {"protection": getattr(formats, f"PROTECTION_{card['protection'].upper()}")}
     return Hello(
-        channel=BULK, pair=opening["pair"], nonce=opening["nonce"],
+        channel=getattr(formats, f"CHANNEL_{opening['channel'].upper()}"),
+        pair=opening["pair"], nonce=opening["nonce"],
         table_versions=(card["min_table_version"], card["max_table_version"]),
         **{name: value for name, value in card.items() if name in Hello._fields} | {"extras": more},
     )  # fmt: skip
@@ -132,7 +136,7 @@ def test_handshake(name: str, side: int) -> None:
     sent = list(frames.FrameReader().feed(data))
     bodies = [message["body"] for message in fields["messages"]]
     own, peer = (hello_of(bodies[it], bodies[4 + it]["card"]) for it in (side, 1 - side))
-    dialed = None if side else (BULK, own.pair, peer.slot)
+    dialed = None if side else (own.channel, own.pair, peer.slot)
     handshake = Handshake(lambda *_: own, [fields["secret"]], dialed=dialed)
     written = handshake.begin() + b"".join(map(handshake.receive, sent[1 - side :: 2]))
     assert handshake.peer == peer

@@ -228,7 +228,7 @@ def test_the_longest_card_fits_a_handshake_frame_and_may_grow() -> None:
     assert succession.pending == (bytes([number]) * 16,)
     said = Side(0, 10).hello(CONTROL, 1)._replace(
         cluster_id=b"c" * 16, client_address=bytes(255), console_address=bytes(255),
-        extras=CardExtras(30 * 86_400_000, succession, True), serves_version_3=False,
+        extras=CardExtras(30 * 86_400_000, succession, True), serves_version_3=False, protection=3,
     )  # fmt: skip
     assert 1 + 32 + len(said.card()) <= HANDSHAKE_FRAME_BYTES_MAX
     opening = handshake.decode_opening(said.opening())

@@ -6,6 +6,7 @@ use ticketing_node::peers::frames::{self, Decoded, Frame, FrameReader};
 use ticketing_node::peers::handshake::Handshake;
 use ticketing_node::peers::hello::{Card, Opening};
 use ticketing_node::peers::messages::PeerHello;
+use ticketing_node::peers::relays::{is_greeted, relayed_client};
 use ticketing_node::peers::round_trips::RoundTrip;
 use ticketing_node::raft::messages::Body;
 
@@ -16,7 +17,8 @@ const OPENING: Opening = Opening { channel: CHANNEL_BULK, pair: 1, nonce: [2; NO
 fn listener() -> Handshake {
     let (cluster_id, client_address, console_address, extras, serves_version_3) = Default::default();
     let hello = PeerHello { node_id: 1, slot: 4, cluster_id, is_empty: true, client_address, versions: (1, 2), extras };
-    let own = Card { hello, run: 1, slots: 5, wanted_slot: ANY_SLOT, console_address, serves_version_3 };
+    let own =
+        Card { hello, run: 1, slots: 5, wanted_slot: ANY_SLOT, console_address, serves_version_3, protection: None };
     Handshake::new(OPENING, own, vec![SECRET.into()])
 }
 
@@ -47,6 +49,7 @@ pub fn frames(input: &[u8]) -> usize {
     reader.bytes_max = FRAME_BYTES_MAX;
     for part in stream.chunks(1 + usize::from(input[0] & 0x7F)) {
         reader.feed(part);
+        assert!(!matches!(is_greeted(reader.unread()), Ok(true)) || reader.unread().starts_with(b"TICKET"));
         loop {
             match reader.next_frame() {
                 Ok(Some(frame)) => check_frame(frame, &mut stranger),
@@ -73,7 +76,13 @@ fn check_frame(frame: Frame, stranger: &mut Handshake) {
 
 /// Present bytes as the card of a dialer that knows the secret, and return whether the dialer is admitted.
 pub fn card(card: &[u8]) -> bool {
-    let (mut listener, opening) = (listener(), OPENING.encode());
+    let is_admitted = card_on(CHANNEL_BULK, card);
+    assert_eq!(card_on(CHANNEL_RELAY, card), is_admitted, "a relay has other rules for its handshake");
+    is_admitted
+}
+
+fn card_on(channel: u8, card: &[u8]) -> bool {
+    let (mut listener, opening) = (listener(), Opening { channel, ..OPENING }.encode());
     let answer = listener.receive(Frame { kind: FRAME_HELLO, body: &opening }).unwrap();
     let transcript = [frames::frame(FRAME_HELLO, &[&opening]), answer].concat();
     let mut prove = |card: &[u8]| {
@@ -85,6 +94,13 @@ pub fn card(card: &[u8]) -> bool {
     if let Some(peer) = listener.peer {
         assert!(!is_admitted || (peer.slots == 5 && peer.hello.slot < 4), "{peer:?}");
         assert_eq!(Card::decode(&peer.encode()).unwrap(), peer);
+        if let Some(address) = relayed_client(&peer, Some(&peer), PROTECTION_TLS) {
+            assert_eq!(peer.protection, Some(PROTECTION_TLS));
+            assert!(address.is_ascii() && !address.contains(|it: char| it.is_control() || it == ' '), "{address:?}");
+        }
+        for (connected, protection) in [(None, PROTECTION_TLS), (Some(&peer), PROTECTION_NO_RELAYS)] {
+            assert_eq!(relayed_client(&peer, connected, protection), None);
+        }
     }
     is_admitted
 }

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from ticketing_server.cluster.leadership import ALONE, NOBODY, UNKNOWN_SLOT, LeaderInfo, Leadership
 from ticketing_server.cluster.proposals import Proposed
 from ticketing_server.cluster.redirects import RETURNING_NS, Redirects
+from ticketing_server.cluster.relaying import SOCKETS_PER_RELAY, host_of
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.turn_queue import TurnQueue
 from ticketing_server.cluster.values import NodeSettings
@@ -319,6 +320,9 @@ class Serving(BaseDispatcher):
             version = self._leadership.leaders_version(self._replica) if follows else None
         return version is not None and version < SHARING_VERSION
 
+    def _relay_sockets(self) -> int:
+        return SOCKETS_PER_RELAY * self.redirects.relaying.relays
+
     def _connected(self, connection: Connection, link: Link) -> None:
         connection.reported_leader = self.leader_info.slot
         if connection.peer.protocol == _VERSION_3 and not self._is_alone:
@@ -339,10 +343,11 @@ class Serving(BaseDispatcher):
 
     def _count_welcome(self, connection: Connection, link: Link) -> None:
         role, _, leader = self.leader_info
+        host = "" if connection.peer.transport == "unix" else host_of(connection.peer.address)
         if role == c.ROLE_LEADER:
             self.redirects.leader_welcomes += 1
         elif role == c.ROLE_FOLLOWER and self.redirects.add(
-            link.client, connection.hello_number, connection.heard_ns
+            link.client, connection.hello_number, connection.heard_ns, host
         ):
             self._event("client_returns", text=_CLIENT_RETURNS, leader=leader, **named(connection))
 
@@ -369,6 +374,8 @@ class Serving(BaseDispatcher):
         if changed:
             self._announce_leader()
             self._log_leader(leader_info.slot, leadership.term)
+            if leader_info.slot != UNKNOWN_SLOT:
+                self.redirects.relaying.see_leader(leader_info.slot, leadership.term, now_ns)
 
     def _log_leader(self, slot: int, term: int) -> None:
         logged = self._last_logged_leader

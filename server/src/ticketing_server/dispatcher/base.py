@@ -136,6 +136,10 @@ class BaseDispatcher(Inspectable):
         """Return whether a new connection's requests would reach a table without access checks."""
         return False
 
+    def _relay_sockets(self) -> int:
+        """Return how much of the connection limit a follower's relays use."""
+        return 0
+
     def _is_owed_replies(self, connection: Connection) -> bool:
         """Return whether a closing connection is still waiting for replies to its requests."""
         return False
@@ -272,7 +276,7 @@ class BaseDispatcher(Inspectable):
             self._close(connection, Closing(c.ERROR_FORBIDDEN, text), rival)
             return None
         limit = self._limits.connections
-        if rival is None and sum(self.welcomed.values()) >= limit:
+        if rival is None and sum(self.welcomed.values()) + self._relay_sockets() >= limit:
             self._event("limit_reached", resource="connections", limit=limit)
             text = "too many connections; try again later"
             self._close(connection, Closing(c.ERROR_TOO_MANY_CONNECTIONS, text))

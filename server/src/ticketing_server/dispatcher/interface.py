@@ -46,6 +46,8 @@ class Peer:
     transport: Literal["tcp", "tls", "unix"]
     address: str
     protocol: Literal[3, 4] = 4
+    is_relayed: bool = False
+    """Whether the connection comes through a follower. `address` is still the client's own."""
 
 
 class Output(NamedTuple):

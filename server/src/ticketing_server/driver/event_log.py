@@ -18,6 +18,8 @@ _LEVELS = {
     "idle_timeout": "info",
     "handshake_timeout": "info",
     "taken_over": "info",
+    "client_relayed": "info",
+    "relay_failed": "info",
     "drained": "debug",
     "leader_changed": "info",
     "leader_heard": "info",

@@ -42,6 +42,7 @@ from ticketing_server.raft.messages import AppendReply, InstallSnapshot, Message
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import LEADER
 from ticketing_server.raft.succession import Succession
+from ticketing_server.settings.cluster import protection
 from ticketing_server.settings.table import Settings
 from ticketing_server.storage.store import BadSnapshot
 from ticketing_server.storage.wal import REJOIN
@@ -153,6 +154,7 @@ class ClusterDriver:
             place = PeerSettings(
                 self._identity.node_id, cluster.slot, cluster.peers, console_address,
                 serves_version_3=bool(self.settings.listen_v3),
+                protection=protection(self.settings),
             )  # fmt: skip
             self.peers = Peers(place, keys, self)
             await self.peers.start(bound)

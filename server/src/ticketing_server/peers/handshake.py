@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from hmac import compare_digest, digest
+from itertools import takewhile
 from typing import NamedTuple
 
 from ticketing_server.peers.frames import HELLO, PROOF, REFUSED, Frame, frame
@@ -23,6 +24,7 @@ VERSIONS = (formats.PEER_VERSION, formats.PEER_VERSION)
 """The lowest and highest peer protocol versions that this node supports."""
 CONTROL = formats.CHANNEL_CONTROL
 BULK = formats.CHANNEL_BULK
+RELAY = formats.CHANNEL_RELAY
 NONCE_BYTES = formats.NONCE_BYTES
 OTHER_CLUSTER = "other_cluster"
 """The rejection reason used when the peer belongs to another cluster."""
@@ -72,6 +74,8 @@ class Hello(NamedTuple):
     """A card may end before this field too."""
     serves_version_3: bool | None = None
     """Whether the node listens for version 3 clients, or None if its release doesn't say."""
+    protection: int | None = None
+    """What the node asks of its clients, 0 if it rules relays out, or None if it is older."""
 
     def opening(self) -> bytes:
         """Return the body of a HELLO frame. The frame doesn't reveal this node's identity."""
@@ -91,7 +95,8 @@ class Hello(NamedTuple):
         card += _GRACE.pack(grace_ms) + succession.encode()
         if is_alone is None:
             return card
-        return card + bytes(it for it in (is_alone, self.serves_version_3) if it is not None)
+        end = (is_alone, self.serves_version_3, self.protection)
+        return card + bytes(it or 0 for it in takewhile(lambda it: it is not None, end))
 
     def peer_hello(self) -> PeerHello:
         """Return the part that the receiving node needs."""
@@ -140,7 +145,7 @@ def decode_opening(body: bytes) -> Opening:
     if len(body) < _HELLO.size:
         raise PeerRefused("no_peer", "a hello was cut short")
     _, _, _, channel, pair, nonce = _HELLO.unpack_from(body)
-    if channel not in (CONTROL, BULK):
+    if channel not in (CONTROL, BULK, RELAY):
         raise PeerRefused("no_peer", "a hello was damaged")
     return Opening(channel, pair, nonce, (low, high))
 
@@ -166,14 +171,16 @@ def decode_card(opening: Opening, card: bytes) -> Hello:
     )  # fmt: skip
 
 
-def _decode_end(data: bytes) -> tuple[CardExtras | None, bool | None]:
+def _decode_end(data: bytes) -> tuple[CardExtras | None, bool | None, int | None]:
     """Decode the fields of a card that follow the console's address."""
     try:
         succession = Succession.decode(data[_GRACE.size :])
     except ValueError:
-        return None, None
-    flags = map(bool, data[_GRACE.size + len(succession.encode()) :])
-    return CardExtras(_GRACE.unpack_from(data)[0], succession, next(flags, None)), next(flags, None)
+        return None, None, None
+    end = iter(data[_GRACE.size + len(succession.encode()) :])
+    flags = map(bool, end)
+    extras = CardExtras(_GRACE.unpack_from(data)[0], succession, next(flags, None))
+    return extras, next(flags, None), next(end, None)
 
 
 def mismatch(own: Hello, peer: Hello) -> tuple[str, str] | None:

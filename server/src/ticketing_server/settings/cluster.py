@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from ticketing_server.protocol import formats_gen as formats
 from ticketing_server.protocol.constants_gen import KEEPALIVE_S_CLUSTER
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.permissions import unreadable
@@ -31,7 +32,7 @@ SIZES = (3, 5)
 _NO_PARENT = "whose parent does not exist"
 _ONLY_IN_CLUSTERS = (
     "slot", "peer-listen", "advertise", "cluster-secret-file", "peer-tls-cert", "peer-tls-key",
-    "peer-tls-ca",
+    "peer-tls-ca", "relay",
 )  # fmt: skip
 
 
@@ -64,7 +65,22 @@ def cluster_of(given: Given, values: Mapping[str, Any]) -> ClusterSettings | Non
             given, path, "cluster-secret-file", CLUSTER_SECRET_ENV, read_secret_file, tuple
         ),
         tls=tls_files(given, values, "peer-"),
+        relays=values["relay"] == "on",
     )
+
+
+def protection(settings: Settings) -> int:
+    """Return what this node asks of clients, for its card. Relays need the same at both ends."""
+    cluster, tls = settings.cluster, settings.tls
+    # Without a secret, a server trusts whoever can reach its port, and a relay would widen that.
+    if cluster is None or not (cluster.relays and cluster.secrets and settings.secrets):
+        return formats.PROTECTION_NO_RELAYS
+    # A relay must be as private as a client's own connection, and cost no more memory than two.
+    if (tls is None) != (cluster.tls is None):
+        return formats.PROTECTION_NO_RELAYS
+    if tls is None:
+        return formats.PROTECTION_SECRET
+    return formats.PROTECTION_TLS if tls.client_ca is None else formats.PROTECTION_CERTIFICATE
 
 
 def _refuse_without_cluster(given: Given) -> None:

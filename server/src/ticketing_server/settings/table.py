@@ -225,6 +225,15 @@ SETTINGS: tuple[Setting, ...] = (
         "peers-ca.pem",
     ),
     Setting(
+        "relay",
+        "on",
+        "on or off",
+        "whether a follower passes a client's connection on to the leader, if the client can't"
+        " reach the leader itself; off also makes a leader refuse such connections",
+        choice("on", "off"),
+        "on",
+    ),
+    Setting(
         "failover-grace",
         show_duration(FAILOVER_GRACE_MS),
         _DURATION_TAKES(low="0", high="1h"),
@@ -428,6 +437,7 @@ class ClusterSettings:
     secret_file: Path | None = None
     secrets: tuple[Secret, ...] = ()
     tls: TlsFiles | None = None
+    relays: bool = True
 
 
 @dataclass(frozen=True, slots=True)

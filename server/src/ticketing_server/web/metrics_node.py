@@ -24,6 +24,7 @@ def node_families(driver: ClusterDriver) -> Iterator[Metric]:
     yield family(m.REDIRECTED_CLIENTS_TOTAL, redirects.new_clients)
     yield family(m.LEADER_WELCOMES_TOTAL, redirects.leader_welcomes)
     yield family(m.RETURNING_CLIENTS, redirects.returning(driver.node.raft.now_ns))
+    yield family(m.RELAYED_CONNECTIONS, redirects.relaying.relays)
     yield family(m.WAL_FSYNC_DURATION_SECONDS, driver.fsyncs)
     yield family(m.WAL_BYTES, driver.wal_bytes)
     yield family(m.WAL_ROOM_BYTES, driver.wal_room_bytes)

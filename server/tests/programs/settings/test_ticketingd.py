@@ -37,7 +37,9 @@ NODE = {
     "TICKETING_DATA_DIR": "data",
     "TICKETING_CLUSTER_SECRET": SECRET,
 }
-NEEDS = dict.fromkeys(("failover-grace", "cluster", "slot", "peer-listen", "advertise"), NODE)
+NEEDS = dict.fromkeys(
+    ("failover-grace", "cluster", "slot", "peer-listen", "advertise", "relay"), NODE
+)
 """The variables without which a setting is refused."""
 
 

@@ -249,18 +249,25 @@ def _frames(formats: Formats) -> Iterator[Example]:
     yield "newer", "handshake", _handshake(formats, 2, console | extras)
     newest = {"extras": extras["extras"] | {"is_alone": True}, "serves_version_3": False}
     yield "newest", "handshake", _handshake(formats, 2, console | newest)
+    relaying = console | newest | {"protection": "tls"}
+    yield "relay", "handshake", _handshake(formats, 2, relaying, "relay")
 
 
-def _handshake(formats: Formats, table_version: int, end_of_card: Values) -> Values:
+def _handshake(
+    formats: Formats, table_version: int, end_of_card: Values, channel: str = "bulk"
+) -> Values:
     secret = b"correct horse battery staple"
-    opening = {"min_version": 1, "max_version": 1, "channel": "bulk", "pair": 0x3132333435363738}
+    pair, address = 0x3132333435363738, b"n3.example:5225"
+    if channel == "relay":
+        pair, address = 0, b"192.0.2.7:40001"
+    opening = {"min_version": 1, "max_version": 1, "channel": channel, "pair": pair}
     messages = [_message("hello", **opening, nonce=bytes(range(n, n + 32))) for n in (0, 32)]
     hellos = b"".join(codec.encode_frame(formats, it) for it in messages)
     both = {"slots": 5, "min_table_version": 1, "max_table_version": table_version} | end_of_card
     cards = {
         "dialer": both | {
             "node_id": NODES[0], "run": 41, "slot": 3, "wanted_slot": 4, "is_empty": False,
-            "cluster_id": CLUSTER, "client_address": b"n3.example:5225",
+            "cluster_id": CLUSTER, "client_address": address,
         },
         "listener": both | {
             "node_id": NODES[1], "run": 42, "slot": 4, "wanted_slot": formats.number("any_slot"),

@@ -22,6 +22,9 @@ _ROLES = {
 }
 _FINGERPRINT_DIGITS = 12
 _TWO_HOLDERS = "a key can have two holders, so list only one server, or the nodes of one cluster"
+_ONE_NODE = (
+    "they lead to one node, or a follower relays because this machine couldn't reach the leader"
+)
 
 
 def check(request: CheckRequest) -> int:
@@ -59,8 +62,14 @@ def check(request: CheckRequest) -> int:
 def _judge(rows: list[Row]) -> tuple[list[TicketingError], list[str]]:
     """Return the problems, which fail the check, and the warnings."""
     problems: list[TicketingError] = []
-    warnings = []
-    followed = {
+    twins = _with_the_same_slot(rows)
+    warnings = [
+        f"{' and '.join(map(_name, group))} greet with the same slot, {group[0].slot}: {_ONE_NODE}"
+        for group in twins
+    ]
+    # A follower that relays looks like the leader.
+    followed = {row.welcome.leader for group in twins for row in group if row.welcome}
+    followed |= {
         row.welcome.leader for row in rows if row.welcome and row.welcome.role == c.ROLE_FOLLOWER
     }
     has_alternatives = sum(row.named_by is None for row in rows) > 1
@@ -92,6 +101,15 @@ def _judge(rows: list[Row]) -> tuple[list[TicketingError], list[str]]:
         )
         problems.append(ConnectionFailedError(text))
     return problems, warnings
+
+
+def _with_the_same_slot(rows: list[Row]) -> list[list[Row]]:
+    """Return the groups of the URL's endpoints at which the same node has answered."""
+    groups: dict[tuple[bytes, int], dict[Endpoint, Row]] = {}
+    for row in rows:
+        if row.welcome and row.slot is not None and row.named_by is None:
+            groups.setdefault((row.welcome.fingerprint, row.slot), {}).setdefault(row.endpoint, row)
+    return [list(group.values()) for group in groups.values() if len(group) > 1]
 
 
 def _works_in_other_family(row: Row, rows: list[Row]) -> bool:

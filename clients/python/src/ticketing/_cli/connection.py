@@ -52,6 +52,12 @@ class Connection:
         greeting = self._handshake.greeting
         return greeting is not None and greeting.version > c.PROTOCOL_VERSION_MIN
 
+    @property
+    def slot(self) -> int | None:
+        """The slot in the greeting of a cluster's node."""
+        greeting = self._handshake.greeting
+        return greeting.slot if greeting and greeting.mode == c.MODE_CLUSTER else None
+
     def open(self, endpoint: Endpoint, address: str) -> None:
         """Connect to one of the endpoint's addresses."""
         self._socket, target = new_socket(socket.socket, endpoint, address)

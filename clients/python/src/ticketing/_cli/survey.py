@@ -48,6 +48,7 @@ class Row:
     tls_ms: float | None = None
     greeted_ms: float | None = None
     """The time from dialling to the greeting, which a client limits."""
+    slot: int | None = None
     welcome: Welcome | None = None
     round_trip_ms: float | None = None
     paused_ms: int | None = None
@@ -170,7 +171,7 @@ class Survey:
             row.tls_ms = _ms_since(began_s)
         row.step = "greeting"
         connection.read_greeting()
-        row.greeted_ms = _ms_since(dialled_s)
+        row.greeted_ms, row.slot = _ms_since(dialled_s), connection.slot
         row.step, began_s = "secret", monotonic()
         row.welcome = connection.authenticate()
         row.round_trip_ms = _ms_since(began_s)  # A follower answers nothing but the hello.

@@ -16,6 +16,7 @@ pub mod node;
 mod proposals;
 pub mod readiness;
 pub mod redirects;
+pub mod relaying;
 pub mod replica;
 pub mod serving;
 pub mod snapshot_file;

@@ -16,6 +16,7 @@ use super::entries::{TURN_WORK_MAX, WORK_MAX};
 use super::leadership::{LeaderInfo, Leadership, ALONE, NOBODY, UNKNOWN_SLOT};
 use super::membership::cluster_id;
 use super::redirects::{Redirects, RETURNING_NS};
+use super::relaying::{host_of, SOCKETS_PER_RELAY};
 use super::replica::Replica;
 use super::turn_queue::{TurnQueue, TurnRun};
 use super::values::NodeSettings;
@@ -137,7 +138,8 @@ impl Mode for Serving {
         }
         let identity = connection.identity.as_ref().expect("a welcomed client");
         serving.redirects.leader_welcomes += u64::from(authority.role == ROLE_LEADER);
-        if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now) {
+        let host = if connection.transport == "unix" { "" } else { host_of(&connection.peer) };
+        if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now, host) {
             let text = format!(
                 "a client has come back for {} s, so it probably can't reach the leader; check the leader's firewall \
                  and --advertise address, or choose another leader with ticketingd admin transfer",
@@ -187,6 +189,10 @@ impl Mode for Serving {
         let version =
             if self.leading_term > 0 || self.is_alone { Some(self.term_version) } else { self.leaders_version };
         version.is_some_and(|version| version < SHARING_VERSION)
+    }
+
+    fn relay_sockets(&self) -> u64 {
+        SOCKETS_PER_RELAY * self.redirects.relaying.relays
     }
 
     fn is_owed_replies<S>(&self, connection: &Connection<S>) -> bool {
@@ -402,6 +408,9 @@ impl<S> Dispatcher<S, Serving> {
         if has_changed {
             self.announce_leader();
             self.log_leader(leadership.raft.term, now);
+            if leader.slot != UNKNOWN_SLOT {
+                self.mode.redirects.relaying.see_leader(leader.slot, leadership.raft.term, now);
+            }
         }
     }
 

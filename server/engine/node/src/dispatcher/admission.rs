@@ -55,7 +55,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             if loser == handle {
                 return false;
             }
-        } else if self.clients.len() as u64 >= self.limits.connections {
+        } else if self.client_count() + self.mode.relay_sockets() >= self.limits.connections {
             self.log_limit("connections", self.limits.connections, now);
             self.refuse(handle, Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many connections; try again later"), now);
             return false;

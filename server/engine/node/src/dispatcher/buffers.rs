@@ -53,9 +53,14 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
     }
 
+    /// Return the limit on the connections' buffers. While a follower has relays, the other half is theirs.
+    fn buffer_limit(&self) -> Option<u64> {
+        self.limits.buffered_bytes.map(|limit| if self.mode.relay_sockets() > 0 { limit / 2 } else { limit })
+    }
+
     /// Whether the driver must call `limit_buffers`.
     pub fn buffers_may_be_full(&self) -> bool {
-        self.limits.buffered_bytes.is_some_and(|limit| {
+        self.buffer_limit().is_some_and(|limit| {
             let Buffers { blocked_bytes, measured_bytes: (total, blocked), traffic, .. } = self.buffers;
             // A total just below the limit must not be measured in every turn.
             total - blocked + blocked_bytes as u64 + (self.traffic() - traffic) > limit.max(total + limit / 8)
@@ -66,7 +71,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// three quarters are left, and return their handles. Their output is discarded, maybe inside a frame,
     /// so the driver must send nothing more. They are closed in the next turn.
     pub fn limit_buffers(&mut self, bytes_of_socket: impl Fn(&S) -> usize, now: u64) -> Vec<u32> {
-        let Some(limit) = self.limits.buffered_bytes else { return Vec::new() };
+        let Some(limit) = self.buffer_limit() else { return Vec::new() };
         let mut users: Vec<_> = self.connections.iter().map(|(handle, _)| (0, handle)).collect();
         for (bytes, handle) in &mut users {
             let connection = &mut self.connections[*handle];

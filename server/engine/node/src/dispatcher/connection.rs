@@ -65,7 +65,7 @@ pub struct Connection<S> {
     /// reused, so replies for a closed connection can't reach its successor.
     pub number: u64,
     pub peer: String,
-    pub(super) transport: &'static str,
+    pub(crate) transport: &'static str,
     pub(super) greeting: Greeting,
     pub(super) denial_delay_ns: u64,
     pub identity: Option<Identity>,

@@ -110,6 +110,11 @@ pub trait Mode: Sized {
         false
     }
 
+    /// Return how much of the connection limit a follower's relays use.
+    fn relay_sockets(&self) -> u64 {
+        0
+    }
+
     /// Return whether a closing connection is still waiting for the replies to its requests.
     fn is_owed_replies<S>(&self, _connection: &Connection<S>) -> bool {
         false

@@ -134,6 +134,15 @@ impl<S, M: Mode> Dispatcher<S, M> {
         Some(&self.connections[*self.clients.get(&client)?])
     }
 
+    pub fn client_count(&self) -> u64 {
+        self.clients.len() as u64
+    }
+
+    /// Return the role that a welcome would announce.
+    pub fn role(&self) -> u8 {
+        self.authority.role
+    }
+
     // Input
 
     /// Greet a new connection, and return its handle.

@@ -82,6 +82,11 @@ impl FrameReader {
         self.at < self.data.len()
     }
 
+    /// Return the bytes that have not been returned as a frame.
+    pub fn unread(&self) -> &[u8] {
+        &self.data[self.at..]
+    }
+
     /// Return the next frame, or None if it isn't complete yet.
     pub fn next_frame(&mut self) -> Result<Option<Frame<'_>>, BadFrame> {
         let mut fields = Fields(&self.data[self.at..]);

@@ -63,7 +63,7 @@ impl Opening {
         }
         let mut read = || Some(Opening { channel: fields.u8()?, pair: fields.u64()?, nonce: fields.array()? });
         match read() {
-            Some(opening) if matches!(opening.channel, CHANNEL_CONTROL | CHANNEL_BULK) => Ok(opening),
+            Some(opening) if matches!(opening.channel, CHANNEL_CONTROL | CHANNEL_BULK | CHANNEL_RELAY) => Ok(opening),
             Some(_) => Err(PeerRefused::no_peer("a hello was damaged")),
             None => Err(PeerRefused::no_peer("a hello was cut short")),
         }
@@ -83,6 +83,8 @@ pub struct Card {
     pub console_address: Vec<u8>,
     /// Whether the node listens for version 3 clients, or None if its release doesn't say.
     pub serves_version_3: Option<bool>,
+    /// What the node asks of its clients, 0 if it rules relays out, or None if it is older.
+    pub protection: Option<u8>,
 }
 
 impl Card {
@@ -96,7 +98,8 @@ impl Card {
         if let Some(CardExtras { restart_grace_ms, succession, is_alone }) = extras {
             card.extend((*restart_grace_ms as u32).to_be_bytes());
             card.extend(succession.encode());
-            card.extend([*is_alone, self.serves_version_3].into_iter().map_while(|flag| flag.map(u8::from)));
+            let end = [is_alone.map(u8::from), self.serves_version_3.map(u8::from), self.protection];
+            card.extend(end.into_iter().map_while(|byte| byte));
         }
         card
     }
@@ -116,9 +119,10 @@ impl Card {
         let console_address = fields.take(console_bytes)?.into();
         let extras = read_extras(fields);
         let serves_version_3 = extras.as_ref().and_then(|_| fields.bool());
+        let protection = serves_version_3.and_then(|_| fields.u8());
         let (is_empty, versions) = (is_empty != 0, (low, high));
         let hello = PeerHello { node_id, slot, cluster_id, is_empty, client_address, versions, extras };
-        Some(Card { hello, run, slots, wanted_slot, console_address, serves_version_3 })
+        Some(Card { hello, run, slots, wanted_slot, console_address, serves_version_3, protection })
     }
 
     /// Return why this node and a peer can't be in the same cluster.

@@ -5,4 +5,5 @@ pub mod frames;
 pub mod handshake;
 pub mod hello;
 pub mod messages;
+pub mod relays;
 pub mod round_trips;

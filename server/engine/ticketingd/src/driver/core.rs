@@ -1,16 +1,18 @@
 //! What the event loop drives: a dispatcher in memory mode, or a node with a data directory.
 
 use std::io;
+use std::sync::Arc;
 
 use mio::Registry;
 use ticketing_node::dispatcher::{Dispatcher, Memory};
 
-use super::listener::Listener;
+use super::listener::{Accepted, Listener};
 use super::peers::Peers;
 use super::socket::Socket;
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::settings::cluster::ClusterSettings;
+use crate::settings::tls::Configs;
 
 /// The core of memory mode.
 pub type InMemory = Dispatcher<Socket, Memory>;
@@ -46,6 +48,16 @@ pub trait Core: Backend<Socket = Socket> {
 
     /// Pass what the peers have sent to the node, through the buffer.
     fn read_peers(&mut self, _buffer: &mut [u8]) {}
+
+    /// Start relaying a new TCP connection, or give it back if the server should greet it.
+    fn relay(&mut self, client: Accepted, _now: u64) -> Option<Accepted> {
+        Some(client)
+    }
+
+    /// Do the relays' part of a turn through the buffer, and return when the next turn is due.
+    fn serve_relays(&mut self, _client_tls: Option<&Arc<Configs>>, _buffer: &mut [u8], _now: u64) -> u64 {
+        u64::MAX
+    }
 
     /// Stop being ready, and begin to transfer the leadership. Return whether a transfer has begun.
     fn begin_hand_over(&mut self) -> bool {

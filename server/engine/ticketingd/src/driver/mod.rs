@@ -2,6 +2,7 @@
 //! the dispatcher once, and writes once to each connection that has output.
 
 mod admin;
+mod arrivals;
 mod console;
 pub mod core;
 pub(crate) mod disk;
@@ -34,13 +35,13 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Waker};
 use ticketing_node::dispatcher::{Dispatcher, State, PART_BYTES};
-use ticketing_node::log::{Level, Log, Value};
+use ticketing_node::log::Log;
 use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
 use self::admin::Admin;
 use self::core::{Core, InMemory};
-use self::listener::{Accepted, Listener};
+use self::listener::Listener;
 use self::node_driver::NodeDriver;
 use self::pace::Pace;
 use self::queues::Queues;
@@ -61,7 +62,6 @@ const SMALL_READ_BYTES: usize = 256;
 const TURN_BYTES: usize = 2 * SHARED_BYTES;
 /// The time per turn for handshakes, so that a crowd of them doesn't delay connected clients.
 const HANDSHAKES_NS: u64 = MS;
-const ACCEPTS_PER_TURN: usize = 64;
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;
 /// The most that the time between two turns counts for in a client's timeout. The rest of a longer gap
@@ -149,6 +149,7 @@ impl<C: Core> Server<C> {
         if let Some((peers, cluster)) = core.peers_mut().zip(settings.cluster.as_ref()) {
             let listening = web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
             peers.own_console = console::announced(listening, cluster);
+            peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
         }
         let admin =
             (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls).map(Box::new));
@@ -223,6 +224,7 @@ impl<C: Core> Server<C> {
     /// Stop accepting connections, and ask all clients to leave in the next turn.
     pub fn drain(&mut self) {
         self.listeners.clear();
+        self.close_relays();
         self.core.dispatcher().drain(clock_ns());
         self.due_ns = 0;
     }
@@ -279,6 +281,7 @@ impl<C: Core> Server<C> {
         while let Some(handle) = self.core.dispatcher().next_with_news() {
             self.write(handle, now);
         }
+        self.serve_relays(now);
         self.limit_memory(now);
         self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &mut self.core, now));
         if let Some(admin) = &mut self.admin {
@@ -320,6 +323,9 @@ impl<C: Core> Server<C> {
                     if let Some(peers) = self.core.peers_mut() {
                         peers.on_event(number, event);
                     }
+                }
+                Source::Relay(number, side) => {
+                    self.core.peers_mut().into_iter().for_each(|peers| peers.relays.on_event(number, side, event))
                 }
                 // There are few listeners, and trying one in vain is cheap.
                 Source::Listener => {
@@ -431,41 +437,5 @@ impl<C: Core> Server<C> {
         } else {
             self.queues.offer(self.core.dispatcher(), handle);
         }
-    }
-
-    fn accept(&mut self, now: u64) {
-        for place in 0..self.listeners.len() {
-            for _ in 0..ACCEPTS_PER_TURN {
-                let problem = match self.listeners[place].accept() {
-                    Ok(None) => break,
-                    Ok(Some(accepted)) if accepted.fits => {
-                        self.open(accepted, self.listeners[place].address.is_unix(), now);
-                        continue;
-                    }
-                    Ok(Some(_)) => "a client was refused, because the server needs its remaining open files; raise \
-                                    LimitNOFILE (ulimit -n)"
-                        .into(),
-                    Err(error) => format!("no client can be accepted: {}", ticketing_node::explain(&error)),
-                };
-                let fields = || vec![("resource", Value::text("files"))];
-                self.log().limited(now, Level::Warning, "limit_reached", &problem, fields);
-            }
-        }
-    }
-
-    fn open(&mut self, accepted: Accepted, is_unix: bool, now: u64) {
-        let (transport, tls) = match &self.tls {
-            _ if is_unix => ("unix", None),
-            Some(configs) => ("tls", Some(configs.clone())),
-            None => ("tcp", None),
-        };
-        let handle = self.core.dispatcher().open(
-            Socket::new(accepted.stream, tls),
-            accepted.peer,
-            transport,
-            system::random(),
-            now,
-        );
-        self.core.dispatcher().connections[handle].socket.register(self.poll.registry(), Source::Client(handle).into());
     }
 }

@@ -23,7 +23,7 @@ use ticketing_node::storage::reader::SnapshotError;
 use super::core::Core;
 use super::disk::space::Space;
 use super::disk::writer::{self, Writer};
-use super::listener::Listener;
+use super::listener::{Accepted, Listener};
 use super::machine::{Event, Inbox, RealMachine};
 use super::node_watch::{is_restore_pause, NodeWatch};
 use super::open_node::{failure, lock, open_node, OpenedNode};
@@ -35,6 +35,7 @@ use super::{disk, memory};
 use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
 use crate::failure::{Failure, EXIT_DATA_DIR, EXIT_DISK};
 use crate::settings::cluster::ClusterSettings;
+use crate::settings::tls::Configs;
 use crate::settings::Settings;
 
 /// A leader's snapshot of up to this size is decoded on the event loop.
@@ -403,6 +404,17 @@ impl Core for NodeDriver {
                 self.node.step_snapshot(&message, file, clock_ns());
             }
         }
+    }
+
+    fn relay(&mut self, client: Accepted, now: u64) -> Option<Accepted> {
+        match &mut self.machine.peers {
+            Some(peers) => peers.relay(&mut self.node, client, now),
+            None => Some(client),
+        }
+    }
+
+    fn serve_relays(&mut self, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
+        self.machine.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
     }
 
     fn begin_hand_over(&mut self) -> bool {

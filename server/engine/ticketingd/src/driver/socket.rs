@@ -106,6 +106,8 @@ pub struct Socket {
     awaits_room: bool,
     /// Whether the connection is waiting for its turn to be read.
     pub is_queued: bool,
+    /// Whether this is a client's connection that comes through a follower.
+    pub is_relayed: bool,
 }
 
 impl Socket {
@@ -119,6 +121,7 @@ impl Socket {
             is_mute: false,
             awaits_room: false,
             is_queued: false,
+            is_relayed: false,
         }
     }
 
@@ -149,6 +152,14 @@ impl Socket {
 
     pub fn register(&mut self, registry: &Registry, token: Token) {
         if registry.register(&mut self.wire.stream, token, Interest::READABLE).is_err() {
+            self.fail();
+        }
+    }
+
+    /// Give a registered socket another token. Input that is already waiting causes a new event.
+    pub fn reregister(&mut self, registry: &Registry, token: Token) {
+        self.awaits_room = false;
+        if registry.reregister(&mut self.wire.stream, token, Interest::READABLE).is_err() {
             self.fail();
         }
     }

@@ -7,6 +7,8 @@ pub enum Source {
     Visitor(u32),
     Caller(u32),
     Peer(u32),
+    /// A relay, and which of its two connections.
+    Relay(u32, usize),
     Listener,
     /// Another thread has a result.
     Thread,
@@ -26,6 +28,7 @@ impl From<Source> for Token {
             Source::Listener => (0, 3),
             Source::Thread => (0, 4),
             Source::Peer(number) => (number, 5),
+            Source::Relay(number, side) => (number, 6 + side),
         };
         Token((number as usize) << 3 | kind)
     }
@@ -39,6 +42,7 @@ impl From<Token> for Source {
             (2, number) => Source::Caller(number),
             (3, _) => Source::Listener,
             (5, number) => Source::Peer(number),
+            (kind @ 6.., number) => Source::Relay(number, kind - 6),
             _ => Source::Thread,
         }
     }

@@ -30,7 +30,13 @@ impl<C: Core> Server<C> {
                         of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
                     }
                     Door::Status => self.web.guards.pages.iter_mut().for_each(|guard| guard.replace(&secrets)),
-                    Door::Peers => self.core.peers_mut().into_iter().for_each(|peers| peers.use_secrets(&secrets)),
+                    Door::Peers => {
+                        // A relay may have been opened with the secret that is gone.
+                        if self.core.peers_mut().is_some_and(|peers| peers.use_secrets(&secrets)) {
+                            self.close_relays();
+                            self.end_relayed(now);
+                        }
+                    }
                 }
                 for warning in secrets::weak(&secrets) {
                     self.log().always(Level::Warning, "settings", &warning, Vec::new());

@@ -100,7 +100,9 @@ pub const REDIRECTED_CLIENTS_TOTAL: Definition = Definition { name: "ticketing_r
 #[rustfmt::skip]
 pub const LEADER_WELCOMES_TOTAL: Definition = Definition { name: "ticketing_leader_welcomes_total", kind: "counter", about: "Connections of version 4 or 5 that the node welcomed as the leader of a cluster." };
 #[rustfmt::skip]
-pub const RETURNING_CLIENTS: Definition = Definition { name: "ticketing_returning_clients", kind: "gauge", about: "Clients that have kept coming back to this follower for 10 s instead of staying with the leader; at most 1024." };
+pub const RETURNING_CLIENTS: Definition = Definition { name: "ticketing_returning_clients", kind: "gauge", about: "Clients that have kept coming back to this follower for 10 s instead of staying with the leader, whether or not it relays for them; at most 1024." };
+#[rustfmt::skip]
+pub const RELAYED_CONNECTIONS: Definition = Definition { name: "ticketing_relayed_connections", kind: "gauge", about: "Client connections that this follower is passing on to the leader, because their hosts can't reach it." };
 #[rustfmt::skip]
 pub const WAL_FSYNC_DURATION_SECONDS: Definition = Definition { name: "ticketing_wal_fsync_duration_seconds", kind: "histogram", about: "Time taken to write and sync a batch of log entries." };
 #[rustfmt::skip]

@@ -22,6 +22,7 @@ pub(super) fn write(page: &mut Page, node: &NodeReport, now: u64) {
     page.metric(m::REDIRECTED_CLIENTS_TOTAL).is(redirects.new_clients);
     page.metric(m::LEADER_WELCOMES_TOTAL).is(redirects.leader_welcomes);
     page.metric(m::RETURNING_CLIENTS).is(redirects.returning(now));
+    page.metric(m::RELAYED_CONNECTIONS).is(redirects.relaying.relays);
     page.metric(m::WAL_BYTES).is(counts.wal_bytes);
     page.metric(m::WAL_ROOM_BYTES).is(node.log_room_bytes);
     for (metric, it) in

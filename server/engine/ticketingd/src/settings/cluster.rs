@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 
 use ticketing_node::dispatcher::Secret;
+use ticketing_node::formats_gen::*;
 
 use super::error::{wrong, Checked};
 use super::sources::{Given, CLUSTER_SECRET_VARIABLE};
@@ -11,8 +12,16 @@ use super::tls::TlsFiles;
 use super::values::Address;
 use super::{load_secrets, public_file, secrets, tls_files};
 
-const ONLY_IN_CLUSTERS: [&str; 7] =
-    ["slot", "peer-listen", "advertise", "cluster-secret-file", "peer-tls-cert", "peer-tls-key", "peer-tls-ca"];
+const ONLY_IN_CLUSTERS: [&str; 8] = [
+    "slot",
+    "peer-listen",
+    "advertise",
+    "cluster-secret-file",
+    "peer-tls-cert",
+    "peer-tls-key",
+    "peer-tls-ca",
+    "relay",
+];
 const EXAMPLE: &str = "\n  a value is written like n0:5227/n0:5225,n1:5227/n1:5225,n2:5227/n2:5225";
 
 #[derive(Clone)]
@@ -27,6 +36,7 @@ pub struct ClusterSettings {
     /// This node proves the first secret, and accepts all. A cluster on one machine may have none.
     pub secrets: Vec<Secret>,
     pub tls: Option<TlsFiles>,
+    pub relays: bool,
 }
 
 impl ClusterSettings {
@@ -60,6 +70,7 @@ impl ClusterSettings {
             secret_file: given.path("cluster-secret-file")?,
             secrets: load_secrets(given, "cluster-secret-file", CLUSTER_SECRET_VARIABLE, &given.cluster_secret)?,
             tls: tls_files(given, "peer-", tls_warnings)?,
+            relays: given.number("relay")? == 0,
         };
         settings.check_reachable(given)?;
         Ok(Some(settings))
@@ -74,6 +85,19 @@ impl ClusterSettings {
                 given.called("cluster")
             )),
             _ => Ok(()),
+        }
+    }
+
+    /// Return what this node asks of clients, for its card. Relays need the same at both ends.
+    pub fn protection(&self, client_secrets: &[Secret], client_tls: Option<&TlsFiles>) -> u8 {
+        match (client_tls, &self.tls) {
+            // Without a secret, a server trusts whoever can reach its port, and a relay would widen that.
+            _ if !self.relays || self.secrets.is_empty() || client_secrets.is_empty() => PROTECTION_NO_RELAYS,
+            (None, None) => PROTECTION_SECRET,
+            (Some(TlsFiles { client_ca: None, .. }), Some(_)) => PROTECTION_TLS,
+            (Some(_), Some(_)) => PROTECTION_CERTIFICATE,
+            // A relay must be as private as a client's own connection, and cost no more memory than two.
+            _ => PROTECTION_NO_RELAYS,
         }
     }
 

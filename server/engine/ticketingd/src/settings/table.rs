@@ -71,6 +71,8 @@ pub const SETTINGS: &[Setting] = &[
         "private key of --peer-tls-cert (PEM)"),
     setting("peer-tls-ca", "", Kind::File,
         "certificate authorities (PEM); other nodes must present a certificate signed by one of them"),
+    setting("relay", "on", Kind::Choice(&["on", "off"]),
+        "whether a follower passes a client's connection on to the leader, if the client can't reach the leader itself; off also makes a leader refuse such connections"),
     setting("failover-grace", "5s", Kind::Duration(0, 3_600_000),
         "how long clients have to reconnect after a restart or a change of leader, without losing their tickets or places; needs --data-dir"),
     setting("admin-listen", "off", Kind::AdminAddresses,

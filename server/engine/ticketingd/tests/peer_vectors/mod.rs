@@ -85,6 +85,7 @@ fn handshakes() {
         let sent = split(wire);
         let card = |side: usize| Card::decode(&sent[4 + side].1[MAC_BYTES..]).unwrap();
         assert_fields(id, &format!("{:?}", card(side)), line.split("\"card\"").nth(1 + side).unwrap(), names);
+        assert_eq!(card(side).protection, id.ends_with("relay").then_some(PROTECTION_TLS), "{id}");
         let secrets = vec![unhex(values(line, "secret")[0])];
         let mut handshake = Handshake::new(Opening::decode(&sent[side].1).unwrap(), card(side), secrets);
         let mut written = handshake.begin();

@@ -30,6 +30,7 @@ from ticketing_server.driver.clients.client_socket import (
     MeteredTlsSocket,
 )
 from ticketing_server.driver.clients.memory_guard import MemoryGuard
+from ticketing_server.driver.clients.relay_hooks import RelayHooks
 from ticketing_server.driver.clients.sockets import (
     BindError,
     Listener,
@@ -120,7 +121,8 @@ class Server:
         """The connections on which to call `read_on` at the end of this event loop iteration."""
         self.share_bytes = _TURN_BYTES
         self.loop: asyncio.AbstractEventLoop
-        self._tls = tls
+        self.tls = tls
+        self._relays: RelayHooks | None = None
         self._tls_queue: TlsQueue
         self._on_event = on_event
         self._listeners: list[Listener] = []
@@ -152,7 +154,7 @@ class Server:
         """Configure the dispatcher, so that it can be used before the server listens."""
         self._is_prepared = True
         self.loop = asyncio.get_running_loop()
-        self._tls_queue = TlsQueue(self.loop, begun_per_turn(self._tls) if self._tls else 1)
+        self._tls_queue = TlsQueue(self.loop, begun_per_turn(self.tls) if self.tls else 1)
         self.configure(self.settings.limits, self.settings.secrets)
 
     async def start(self) -> None:
@@ -178,7 +180,7 @@ class Server:
 
     def replace_tls(self, tls: ssl.SSLContext) -> None:
         """Use this TLS context for new connections."""
-        self._tls = tls
+        self.tls = tls
         if self._is_prepared:
             self._tls_queue.per_turn = begun_per_turn(tls)
 
@@ -256,6 +258,8 @@ class Server:
                     client.write(data)
                 else:
                     self._write_last(client, output)
+        if self._relays is not None:
+            self._relays.check_leader()
         if self._guard is not None:
             self._guard.end_turn(now_ns)
         if self.busy and self.reads_clients:
@@ -336,6 +340,22 @@ class Server:
         if self._empty is not None and not self.sockets:
             self._empty.set()
 
+    # Relays
+
+    def use_relays(self, relays: RelayHooks) -> None:
+        """Offer each new connection to `relays`, and count their buffers."""
+        self._relays = relays
+        if self._guard is not None:
+            self._guard.relays = lambda: relays.pipes
+
+    def adopt(self, transport: Any, peer: Peer) -> bool:
+        """Greet a client on a follower's connection. Return False if the server isn't listening."""
+        if self._listeners:
+            client = self._new_client(peer)
+            transport.set_protocol(client)
+            client.connection_made(transport)
+        return bool(self._listeners)
+
     # Listening
 
     async def _listen(
@@ -357,6 +377,8 @@ class Server:
             self.loop.remove_reader(listener.socket.fileno())
             listener.close()
         self._listeners.clear()
+        if self._relays is not None:
+            self._relays.close()
         while self._arrived:
             self._arrived.pop()[0].close()
 
@@ -374,7 +396,7 @@ class Server:
             if accepted.fileno() >= first_kept:
                 accepted.close()
                 self._log_file_limit(_REFUSED_FOR_FILES)
-            elif self._tls is not None and listener.takes_tls:
+            elif self.tls is not None and listener.takes_tls:
                 self._queue_for_tls(accepted, listener.peer(address, True))
             else:
                 self._arrived.append((accepted, address, listener))
@@ -399,7 +421,7 @@ class Server:
                 accepted.close()
                 continue
             greeted += 1
-            self._begin(accepted, listener.peer(address, False), {})
+            self._begin(accepted, listener.peer(address, False))
         self._greets = bool(arrived)
         if arrived:
             self.loop.call_soon(self._greet_newest)
@@ -419,16 +441,25 @@ class Server:
         # A health probe connects and leaves without a byte, which is no failure.
         has_spoken = has_input(accepted)
         if error is None and has_spoken and not self._is_halted:
-            self._begin(accepted, peer, {"ssl": self._tls, "ssl_handshake_timeout": _YEAR_S})
+            self._begin(accepted, peer)
             return
         accepted.close()
         if error is not None and has_spoken:
-            self._log_tls_failure(peer, error)
+            self.log_tls_failure(peer, error)
 
-    def _begin(self, accepted: socket.socket, peer: Peer, tls_options: dict[str, Any]) -> None:
-        kind = MeteredTlsSocket if tls_options and self._guard is not None else ClientSocket
-        client = kind(self, self._next_number, peer)
+    def _begin(self, accepted: socket.socket, peer: Peer) -> None:
+        if self._relays is None or not self._relays.take(accepted, peer):
+            self.greet(accepted, peer)
+
+    def _new_client(self, peer: Peer) -> ClientSocket:
+        is_metered = peer.transport == "tls" and self._guard is not None
         self._next_number += 1
+        return (MeteredTlsSocket if is_metered else ClientSocket)(self, self._next_number - 1, peer)
+
+    def greet(self, accepted: socket.socket, peer: Peer) -> None:
+        """Serve a new connection on this server, beginning with its TLS handshake if it has one."""
+        client, is_tls = self._new_client(peer), peer.transport == "tls"
+        tls_options = {"ssl": self.tls, "ssl_handshake_timeout": _YEAR_S} if is_tls else {}
         if not tls_options:
             client.greet(accepted)
         task = self.loop.create_task(self._connect(accepted, client, tls_options))
@@ -448,9 +479,10 @@ class Server:
         except (OSError, ssl.SSLError, asyncio.CancelledError) as error:
             self._give_up(accepted, client)
             if tls_options:
-                self._log_tls_failure(client.peer, error)
+                self.log_tls_failure(client.peer, error)
 
-    def _log_tls_failure(self, peer: Peer, error: BaseException) -> None:
+    def log_tls_failure(self, peer: Peer, error: BaseException) -> None:
+        """Log why a client's TLS handshake has failed."""
         if self._on_event is not None:
             text = str(error) or "the handshake was not finished"
             self._on_event(Event("tls_failed", {"peer": peer.address, "text": text}))

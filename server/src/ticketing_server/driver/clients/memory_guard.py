@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from operator import itemgetter
+from typing import Protocol
 
 from ticketing_server.cluster.serving import Serving
 from ticketing_server.dispatcher.memory import StandaloneDispatcher
@@ -20,6 +21,13 @@ _TURN_INPUT_MAX = 65_536
 _TURN_INPUT_OF_NODES = 32_768
 """Twice what a log entry takes. More would only make a holder's renewal wait in the queue."""
 _LOOK_NS = 50_000_000
+
+
+class Buffers(Protocol):
+    """A client's connection, or a relay."""
+
+    def buffered_bytes(self) -> int: ...
+    def shed(self) -> None: ...
 
 
 class MemoryGuard:
@@ -41,6 +49,7 @@ class MemoryGuard:
         )
         self._count_at = plan.buffered_bytes
         """The value of `Dispatcher.sent_bytes` above which the buffers must be counted again."""
+        self.relays: Callable[[], Collection[Buffers]] = tuple
         self._look_at_ns = 0
         self._has_lowered_waiters = False
         server.feeds_until = self._turn_input
@@ -72,7 +81,8 @@ class MemoryGuard:
         server, cap = self._server, self._plan.buffered_bytes
         # A lost connection stays in `busy` until its input has been handled.
         clients = {*server.sockets.values(), *server.busy}
-        sizes = [(self._size_of(client), client) for client in clients if not client.is_shed]
+        sizes = [(relay.buffered_bytes(), relay) for relay in self.relays()]
+        sizes += [(self._size_of(client), client) for client in clients if not client.is_shed]
         total = sum(size for size, _ in sizes)
         # Leaving a quarter free keeps the counts rare, even while the buffers stay almost full.
         keep = cap * 3 // 4

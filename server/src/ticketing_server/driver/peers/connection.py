@@ -109,6 +109,8 @@ class Channel(asyncio.Protocol):
         self.ended: asyncio.Future[None] = peers.loop.create_future()
         self.reason = ""
         self.was_refused = False
+        self.is_adopted = False
+        """Whether this is a relay, whose transport now belongs to a client's socket."""
 
     @property
     def is_dialed(self) -> bool:
@@ -167,7 +169,7 @@ class Channel(asyncio.Protocol):
                     self._keep(received)
                 else:
                     self._continue_handshake(received)
-                if self.transport.is_closing():
+                if self.transport.is_closing() or self.is_adopted:
                     return
         except frames.BadFrame as error:
             self._bad(error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
 from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import Hello
@@ -42,6 +42,19 @@ class PeerHost(Protocol):
         """Log an event for operators."""
 
 
+class RelayHost(Protocol):
+    """The part of `relays.Relays` that the peer connections call."""
+
+    def adopt(self, transport: Any, address: str) -> bool:
+        """Turn a follower's connection into that of the client at `address`, or return False."""
+
+    def peer_down(self, slot: int) -> None:
+        """Called when the node in this slot disconnects."""
+
+    def secret_removed(self) -> None:
+        """Called when a cluster secret is no longer valid."""
+
+
 @dataclass(frozen=True, slots=True)
 class PeerSettings:
     """This node's identity, and the addresses of all nodes in the cluster."""
@@ -52,6 +65,8 @@ class PeerSettings:
     """The address on which each node accepts peer connections, indexed by slot."""
     console_address: bytes = b""
     serves_version_3: bool = False
+    protection: int = 0
+    """See `Hello.protection`."""
 
 
 @dataclass(slots=True)

@@ -19,7 +19,7 @@ from typing import Any
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.peers.accepting import Acceptor
 from ticketing_server.driver.peers.connection import HANDSHAKE_S, Channel, Pair
-from ticketing_server.driver.peers.host import PeerHost, PeerKeys, PeerSettings
+from ticketing_server.driver.peers.host import PeerHost, PeerKeys, PeerSettings, RelayHost
 from ticketing_server.driver.peers.names import PeerName, Unresolved
 from ticketing_server.driver.peers.tls import HANG_UPS, tls_options, tls_reason
 from ticketing_server.peers import frames
@@ -29,6 +29,7 @@ from ticketing_server.peers.handshake import (
     CONTROL,
     NONCE_BYTES,
     OTHER_CLUSTER,
+    RELAY,
     SECRETS_DIFFER,
     Handshake,
     Hello,
@@ -37,6 +38,7 @@ from ticketing_server.peers.handshake import (
     other_cluster,
 )
 from ticketing_server.peers.messages import PeerHello
+from ticketing_server.peers.relays import relayed_client
 from ticketing_server.peers.round_trips import of_majority
 from ticketing_server.raft.messages import COPIED_TERM, InstallSnapshot, Reverted
 from ticketing_server.settings.addresses import Address
@@ -68,6 +70,7 @@ class Peers:
         self.settings = settings
         self.keys = keys
         self.host = host
+        self.relays: RelayHost | None = None
         self.loop: asyncio.AbstractEventLoop
         self._run_number = int.from_bytes(os.urandom(8), "big")
         self.addresses: tuple[Address, ...] = ()
@@ -124,6 +127,8 @@ class Peers:
 
     def replace_keys(self, keys: PeerKeys) -> None:
         """Use other secrets and certificates, and close the connections of removed secrets."""
+        if self.relays is not None and not set(self.keys.secrets) <= set(keys.secrets):
+            self.relays.secret_removed()
         self.keys = keys
         paired = [end for pair in self._pairs.values() for end in (pair.control, pair.bulk)]
         for channel in [*self._handshaking, *self._halves.values(), *paired]:
@@ -174,6 +179,34 @@ class Peers:
         """Return the hello message from each connected node, keyed by slot."""
         return {slot: pair.hello for slot, pair in self._pairs.items()}
 
+    # Relays
+
+    def takes_relays(self, slot: int) -> bool:
+        """Return whether a slot's node is connected, and asks the same of clients as this one."""
+        pair = self._pairs.get(slot)
+        return pair is not None and pair.control.hello.protection == self.settings.protection
+
+    def connected_host(self, slot: int) -> str:
+        """Return the IP address at the other end of the connection to a slot's node, or ""."""
+        pair = self._pairs.get(slot)
+        address = pair and pair.control.transport.get_extra_info("peername")
+        return str(address[0]) if address else ""
+
+    def relay_handshake(self, slot: int, client: str) -> Handshake:
+        """Return the handshake of a relay for the client at this address."""
+        own = self._hello(RELAY, 0)._replace(client_address=client.encode())
+        return Handshake(lambda *_: own, self.keys.secrets, dialed=(RELAY, 0, slot))
+
+    def _accept_relay(self, channel: Channel) -> None:
+        pair = self._pairs.get(channel.hello.slot)
+        connected = None if pair is None else pair.control.hello
+        client = relayed_client(channel.hello, connected, self.settings.protection)
+        self.gone(channel)
+        if client and self.relays is not None and self.relays.adopt(channel.transport, client):
+            channel.is_adopted = True
+        else:
+            channel.close("this node can't take the relay")
+
     # Connecting
 
     def _run(self, coroutine: Coroutine[Any, Any, None]) -> None:
@@ -213,6 +246,7 @@ class Peers:
             settings.slot, len(settings.addresses), own.is_empty, own.cluster_id,
             own.client_address, own.versions, console_address=settings.console_address,
             extras=own.extras, serves_version_3=settings.serves_version_3,
+            protection=settings.protection,
         )  # fmt: skip
 
     async def _dial_on(self, slot: int) -> None:
@@ -324,6 +358,10 @@ class Peers:
         Each peer has two connections, which are paired up once both have been authenticated.
         """
         said = channel.hello
+        if said.channel == RELAY:
+            # A relay is neither half of a pair nor evidence of a copy.
+            self._accept_relay(channel)
+            return
         if self.answered(channel, channel.opened_ns):
             return
         old = self._pairs.get(said.slot)
@@ -411,6 +449,8 @@ class Peers:
         """Remove a peer's pair of connections, and report that the peer is down."""
         if self._pairs.get(pair.slot) is pair:
             del self._pairs[pair.slot]
+            if self.relays is not None:
+                self.relays.peer_down(pair.slot)
         if self._by_node.get(pair.hello.node_id) is pair:
             del self._by_node[pair.hello.node_id]
             self.event("peer_down", pair.control.where, reason, slot=pair.slot)

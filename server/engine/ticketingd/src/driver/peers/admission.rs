@@ -1,6 +1,6 @@
 //! Decides which authenticated connections become a pair, and refuses peers that don't fit.
 
-use ticketing_node::formats_gen::{ANY_SLOT, CHANNEL_CONTROL, COPIED_TERM};
+use ticketing_node::formats_gen::{ANY_SLOT, CHANNEL_CONTROL, CHANNEL_RELAY, COPIED_TERM};
 use ticketing_node::log::Value;
 use ticketing_node::peers::frames;
 use ticketing_node::peers::hello::{Card, PeerRefused, OTHER_CLUSTER};
@@ -48,6 +48,10 @@ impl Peers {
     /// Handle a newly authenticated connection. It is paired up once the peer's other one is authenticated too.
     pub(super) fn authenticated(&mut self, node: &mut Node, place: usize, now: u64) {
         let channel = &self.loose[place];
+        if channel.handshake.opening.channel == CHANNEL_RELAY {
+            // A relay is neither half of a pair nor evidence of a copy.
+            return self.adopt(node, place);
+        }
         let (said, opening, address) = (channel.card().clone(), channel.handshake.opening, channel.address.clone());
         if self.answered(node, &said, &address, channel.opened_ns, now) {
             return;

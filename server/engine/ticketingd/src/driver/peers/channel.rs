@@ -1,6 +1,6 @@
 //! One connection to a peer, and its handshake.
 
-use ticketing_node::formats_gen::{FRAME_BYTES_MAX, FRAME_PING, FRAME_REFUSED};
+use ticketing_node::formats_gen::{CHANNEL_RELAY, FRAME_BYTES_MAX, FRAME_PING, FRAME_REFUSED};
 use ticketing_node::peers::frames::{self, BadFrame, Frame, FrameReader};
 use ticketing_node::peers::handshake::Handshake;
 use ticketing_node::peers::hello::{wrong_protocol, Card, PeerRefused};
@@ -149,7 +149,9 @@ impl Channel {
     /// Handle the frames of a connection that isn't part of a pair. Return whether they have authenticated it.
     pub fn greet(&mut self) -> Result<bool, Trouble> {
         let was_authenticated = self.handshake.peer.is_some();
-        while let Some(frame @ Frame { kind, body }) = self.reader.next_frame()? {
+        // After its handshake, a relay carries no frames.
+        while self.handshake.peer.is_none() || self.handshake.opening.channel != CHANNEL_RELAY {
+            let Some(frame @ Frame { kind, body }) = self.reader.next_frame()? else { break };
             if self.handshake.peer.is_none() {
                 self.output.extend(self.handshake.receive(frame).map_err(Trouble::Refused)?);
                 if self.handshake.peer.is_some() {

@@ -167,7 +167,7 @@ impl Dialer {
     }
 }
 
-fn are_connected(streams: &[TcpStream]) -> io::Result<bool> {
+pub fn are_connected(streams: &[TcpStream]) -> io::Result<bool> {
     let mut are_all = true;
     for stream in streams {
         match stream.take_error()?.map_or_else(|| stream.peer_addr(), Err) {

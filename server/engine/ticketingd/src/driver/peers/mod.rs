@@ -11,6 +11,7 @@ mod names;
 mod opening;
 mod outbox;
 mod pair;
+mod relays;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +37,8 @@ use self::channel::{Channel, Trouble, HANDSHAKE_NS};
 use self::dialer::Dialer;
 pub use self::outbox::Unreadable;
 use self::pair::{News, Pair, BULK, CONTROL};
+pub use self::relays::Arrival;
+use self::relays::Relays;
 use super::listener::Listener;
 use super::socket::Socket;
 use super::system::{clock_ns, random};
@@ -43,6 +46,7 @@ use super::threads::Worker;
 use super::Source;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::tls::{Configs, Tls};
+use crate::settings::values::Address;
 
 type Node = ClusterNode<Socket>;
 
@@ -81,6 +85,10 @@ pub struct Peers {
     pub unreadable: Option<Unreadable>,
     /// The address of this node's console, or nothing.
     pub own_console: String,
+    /// See `Card::protection`.
+    pub protection: u8,
+    pub relays: Relays,
+    addresses: Vec<Address>,
     slot: u8,
     slots: u8,
     run: u64,
@@ -141,6 +149,9 @@ impl Peers {
             snapshots: Vec::new(),
             unreadable: None,
             own_console: String::new(),
+            protection: 0,
+            relays: Relays::default(),
+            addresses: settings.peers.clone(),
             slot: settings.slot,
             slots: settings.peers.len() as u8,
             run: u64::from_be_bytes(random()),
@@ -165,14 +176,15 @@ impl Peers {
         Ok(peers)
     }
 
-    /// Use other secrets, and close the connections of removed ones.
-    pub fn use_secrets(&mut self, secrets: &[Secret]) {
-        self.secrets = secrets.iter().map(|secret| secret.value.clone()).collect();
+    /// Use other secrets, and close the connections of removed ones. Return whether any was removed.
+    pub fn use_secrets(&mut self, secrets: &[Secret]) -> bool {
+        let old = std::mem::replace(&mut self.secrets, secrets.iter().map(|secret| secret.value.clone()).collect());
         self.secrets.resize(secrets.len().max(1), Vec::new());
         let all = self.loose.iter_mut().chain(self.pairs.values_mut().flat_map(|pair| &mut pair.channels));
         for channel in all.filter(|channel| channel.handshake.relies_on_other_than(&self.secrets)) {
             channel.close("its secret was removed");
         }
+        old.iter().any(|secret| !self.secrets.contains(secret))
     }
 
     /// Use these certificates for new connections.
@@ -417,5 +429,13 @@ impl Peers {
 /// Return what this node says about itself now.
 fn card(node: &Node, run: u64, wanted_slot: u8) -> Card {
     let slots = node.settings.slots() as u8;
-    Card { hello: node.hello(), run, slots, wanted_slot, console_address: Vec::new(), serves_version_3: Some(false) }
+    Card {
+        hello: node.hello(),
+        run,
+        slots,
+        wanted_slot,
+        console_address: Vec::new(),
+        serves_version_3: Some(false),
+        protection: None,
+    }
 }

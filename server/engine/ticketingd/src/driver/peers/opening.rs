@@ -96,10 +96,11 @@ impl Peers {
         Ok(())
     }
 
-    fn handshake(&self, node: &Node, channel: u8, pair: u64, wanted_slot: u8) -> Handshake {
+    pub(super) fn handshake(&self, node: &Node, channel: u8, pair: u64, wanted_slot: u8) -> Handshake {
         let opening = Opening { channel, pair, nonce: random() };
         let mut card = card(node, self.run, wanted_slot);
         card.console_address = self.own_console.clone().into();
+        card.protection = Some(self.protection);
         Handshake::new(opening, card, self.secrets.clone())
     }
 
@@ -143,6 +144,7 @@ impl Peers {
             now,
         );
         node.peer_down(node_id);
+        self.relays.peer_down(slot);
         self.unreadable = pair.unreadable.take().or(self.unreadable.take());
         self.loose.iter_mut().filter(|it| it.is_waiting(node_id)).for_each(|waiting| waiting.close(DIAL_AGAIN));
         self.dial_again(&pair.channels[CONTROL], pair.channels.iter().any(|it| it.was_refused), now);
