@@ -168,6 +168,9 @@ def _run_trial(trial: Trial, data: Path, logs: Path, program: Sequence[str]) -> 
     ]
     events = logs / "clients.txt"
     with events.open("wb") as output, (logs / "clients.log").open("wb") as log:
+        if fault.has_two_halves:
+            subprocess.Popen(command, stdout=log, stderr=log)
+            command = [*nodes.network.inside(namespaces.REMOTE), *command]
         clients = subprocess.Popen(command, stdout=output, stderr=log)
     deadline = time.monotonic() + servers.START_SECONDS
     while " granted " not in events.read_text(encoding="utf-8"):

@@ -2,29 +2,25 @@
 
 from __future__ import annotations
 
-import fcntl
-import os
-import select
 import socket
-import struct
 import subprocess
 import threading
 import time
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from signal import SIGSTOP
 
-from measure.namespaces import CLIENT_PORT, SLOTS, Nodes
+from measure.namespaces import CLIENT_PORT, REMOTE, SLOTS, Nodes
 from measure.servers import BenchError
+from measure.slow_links import slow_links
 
 PACKET_BYTES_MAX = 1400
 ROUND_TRIP_S = 0.38
+LOST_PERCENT = 10
 RESTART_S_MAX = 20
 FIRST_NAME_SERVER, SECOND_NAME_SERVER = "192.0.2.1", "192.0.2.2"
-_TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
 
 def _run(*words: str) -> str:
@@ -141,35 +137,17 @@ def _drop_large_packets(nodes: Nodes, leader: int) -> AbstractContextManager[Non
     return _dropped(match, [(), *followers])
 
 
-@contextmanager
-def _delay_links(nodes: Nodes, _leader: int) -> Iterator[None]:
-    """Route the packets between nodes through TUN devices, because not every kernel has netem."""
-    devices = {}
-    for slot in SLOTS:
-        device = os.open("/dev/net/tun", os.O_RDWR)
-        fcntl.ioctl(device, _TUNSETIFF, struct.pack("16sH22x", b"slow", _IFF_TUN | _IFF_NO_PI))
-        _run("ip", "link", "set", "slow", "netns", nodes.network.namespace(slot), "up")
-        devices[socket.inet_aton(nodes.hosts[slot])] = device
-    threading.Thread(target=_forward_late, args=(devices,), daemon=True).start()
-    for slot, own in enumerate(nodes.hosts):
-        for other in set(nodes.hosts) - {own}:
-            _run(
-                *nodes.network.inside(slot), "ip", "route", "add", other, "dev", "slow", "src", own
-            )
-    yield
+def _delay_links(nodes: Nodes, _leader: int) -> AbstractContextManager[None]:
+    return slow_links(nodes.network, SLOTS, ROUND_TRIP_S)
 
 
-def _forward_late(devices: dict[bytes, int]) -> None:
-    """Deliver each packet to the device of its IPv4 destination, after half a round trip."""
-    queue: deque[tuple[float, bytes]] = deque()
-    while True:
-        wait_s = max(0, queue[0][0] - time.monotonic()) if queue else None
-        for device in select.select(list(devices.values()), [], [], wait_s)[0]:
-            queue.append((time.monotonic() + ROUND_TRIP_S / 2, os.read(device, 1 << 16)))
-        while queue and queue[0][0] <= time.monotonic():
-            packet = queue.popleft()[1]
-            if packet[0] >> 4 == 4:
-                os.write(devices[packet[16:20]], packet)
+def _lose_packets(nodes: Nodes, _leader: int) -> AbstractContextManager[None]:
+    match = f"ip saddr {{ {', '.join(nodes.hosts)} }} numgen random mod 100 < {LOST_PERCENT}"
+    return _dropped(match, [nodes.network.inside(slot) for slot in SLOTS])
+
+
+def _cut_remote_clients(nodes: Nodes, leader: int) -> AbstractContextManager[None]:
+    return _dropped(f"ip saddr {nodes.network.addresses[REMOTE]}", [nodes.network.inside(leader)])
 
 
 def _block_client_port(nodes: Nodes, leader: int) -> AbstractContextManager[None]:
@@ -187,6 +165,8 @@ class Fault:
     burst: int = 0
     """The number of additional acquires that start together, once a second."""
     uses_dns: bool = False
+    has_two_halves: bool = False
+    """Whether the measured clients have an address of their own, and as many others run too."""
 
 
 FAULTS = {
@@ -207,4 +187,8 @@ FAULTS = {
     ),
     "delay": Fault(f"a round trip between nodes takes {ROUND_TRIP_S * 1e3:.0f} ms", _delay_links),
     "client-port": Fault("only the leader's client port is blocked", _block_client_port),
+    "half": Fault(
+        "half of the clients can't reach the leader", _cut_remote_clients, has_two_halves=True
+    ),
+    "loss": Fault(f"{LOST_PERCENT} % of the packets between nodes are lost", _lose_packets),
 }

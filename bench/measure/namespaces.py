@@ -19,6 +19,8 @@ from measure import clusters
 from measure.servers import BenchError
 
 SLOTS = range(clusters.NODES)
+REMOTE = clusters.NODES
+"""The number of a further namespace, for clients with an address of their own."""
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7000, 7001, 7002
 STOP_S_MAX = 10
 HAND_OVERS_MAX = 20
@@ -31,8 +33,8 @@ class Nodes:
     def __init__(self, program: Sequence[str], data: Path, logs: Path, *, named: bool) -> None:
         """Create the network. If `named` is true, the nodes find each other through DNS."""
         self._program, self._data, self._logs = program, data, logs
-        self.network = Network(clusters.NODES)
-        self.hosts = self.network.addresses
+        self.network = Network(REMOTE + 1)
+        self.hosts = self.network.addresses[:REMOTE]
         self.names = [f"node{slot}.example" for slot in SLOTS] if named else self.hosts
         self.clients = [f"{host}:{CLIENT_PORT}" for host in self.hosts]
         self.processes: dict[int, subprocess.Popen[bytes]] = {}

@@ -182,8 +182,8 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            A round trip between nodes of the cluster {{ $labels.cluster_id }} takes {{ $value | humanizeDuration }}. Above about 300 ms,
-            the cluster may grant nothing.
+            A round trip between nodes of the cluster {{ $labels.cluster_id }} takes {{ $value | humanizeDuration }}. Every request waits
+            that long, and above about 700 ms, the cluster grants nothing.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#the-nodes-are-too-far-apart
       - alert: TicketingNodeDown
         expr: ticketing_raft_peer_up == 0 unless on (job, instance) ticketing_raft_is_leader == 0

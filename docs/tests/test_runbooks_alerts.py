@@ -133,7 +133,7 @@ def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader
     site.take()
     assert not prometheus.fired("critical")
 
-    (site.folder / "delay").write_text("0.38")
+    (site.folder / "delay").write_text("0.9")
     prometheus.expect("TicketingNoLeader")
     assert not is_granted(site)
     assert "round trip" in machines[0].get("/readyz")

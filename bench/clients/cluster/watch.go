@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 )
@@ -31,7 +32,7 @@ type watch struct {
 // hangs can't hide that the cluster grants again.
 func (w *watch) run(ctx context.Context, endpoints []string) error {
 	for number := range w.holders {
-		key := fmt.Sprintf("bench/held/%d", number)
+		key := fmt.Sprintf("bench/held/%d/%d", os.Getpid(), number)
 		lost, err := w.hold(ctx, endpoints, key, w.lease)
 		if err != nil {
 			return fmt.Errorf("lock of %s: %w", key, err)
@@ -46,7 +47,8 @@ func (w *watch) run(ctx context.Context, endpoints []string) error {
 		return err
 	}
 	steady, bursts := time.Tick(acquireEvery), time.Tick(burstEvery)
-	for number := 0; ; {
+	// Two programs may watch one cluster, and must use different keys.
+	for number := os.Getpid() << 32; ; {
 		count := 1
 		select {
 		case <-steady:

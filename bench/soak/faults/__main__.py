@@ -1,4 +1,4 @@
-"""Kills, stops, freezes, cuts off and replaces nodes while clients use every kind of ticket.
+"""Kills, stops, freezes, cuts off, slows and replaces nodes, while clients use every ticket kind.
 
 The test fails if a key has too many holders, a token falls, a waiter loses its place, a call fails,
 a node crashes, or the nodes' checksums differ. It also fails if a fault or a kind of grant never
@@ -32,7 +32,16 @@ from ticketing_conformance.cluster.history import FAULTS_SHOWN
 from bench.measure import daemon
 from bench.soak.faults import checks
 from bench.soak.faults.clients import KINDS, POLL_S, Clients
-from bench.soak.faults.nodes import CRASH_TEXTS, FAULTS, REPLACED, SECRET, Nodes, leader_of
+from bench.soak.faults.nodes import (
+    CRASH_TEXTS,
+    FAULTS,
+    REPLACED,
+    SECRET,
+    SLOW_LINKS,
+    STAYS_UP,
+    Nodes,
+    leader_of,
+)
 
 RESULTS = Path(__file__).resolve().parents[2] / "results"
 NATIVE, PYTHON = "ticketingd", "ticketing-server"
@@ -96,7 +105,8 @@ class Soak:
             for slot, each in victims.items():
                 await asyncio.to_thread(nodes.hurt, slot, each)
             if target != BRIEFLY:
-                await nodes.without(victims)
+                await nodes.without([slot for slot, it in victims.items() if it not in STAYS_UP])
+                await self._clients.all_are_served()
                 await self._grants()
             await asyncio.sleep(self._draw.uniform(0, 1.5))
             for slot, each in victims.items():
@@ -116,7 +126,9 @@ class Soak:
         first, second = self._draw.sample(followers, 2)
         victims = {first if target == FOLLOWER else leader: fault}
         if len(followers) >= 4 and self._draw.random() < 0.5:
-            victims[second] = self._draw.choice([each for each in FAULTS if each != REPLACED])
+            victims[second] = self._draw.choice(
+                [each for each in FAULTS if each not in (REPLACED, SLOW_LINKS)]
+            )
         return victims
 
     async def _grants(self) -> None:
@@ -171,7 +183,7 @@ def main() -> int:
     before = os.times()
     folder.mkdir(parents=True)
     nodes = Nodes(record, commands, chosen.slots, draw, folder)
-    with closing(nodes.cluster):
+    with closing(nodes.cluster), nodes.slow_links:
         soak = Soak(record, nodes, Clients(record, chosen.rate, random.Random(seed + 1)), draw)
         try:
             asyncio.run(soak.run(chosen.minutes * 60))

@@ -125,6 +125,10 @@ class Clients:
                     attached[number] = self._connections[number]
         self._record.queues.append([waiter.result() for waiter in waiters])
 
+    async def all_are_served(self) -> None:
+        """Wait until the leader has answered each client."""
+        await asyncio.gather(*(client.inspect("a") for client in self._clients))
+
     def _on_event(self, number: int, event: Event) -> None:
         self._connections[number] += isinstance(event, Connected)
 

@@ -7,20 +7,26 @@ import json
 import random
 import urllib.request
 from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
 
-from ticketing_conformance.cluster.nodes import Cluster, Plan
+from ticketing_conformance.cluster.nodes import CLIENT_PORT, Cluster, Plan
 from ticketing_server.testing import ServerBroken
 
+from bench.measure.slow_links import slow_links
 from bench.soak.faults.checks import Record
 
 SECRET = "the-secret-of-one-soak-test-and-of-no-other-use"
 KILLED, STOPPED, FROZEN, REPLACED = "killed", "stopped", "frozen", "replaced"
 CUT_OFF, CUT_FROM_PEERS = "cut off", "cut off from its peers"
-FAULTS = (KILLED, STOPPED, FROZEN, CUT_OFF, CUT_FROM_PEERS, REPLACED)
+CUT_FROM_CLIENTS, CUT_FROM_HALF = "cut off from its clients", "cut off from half of its clients"
+SLOW_LINKS = "on slow links, like all nodes"
+STAYS_UP = (CUT_FROM_CLIENTS, CUT_FROM_HALF, SLOW_LINKS)
+"""The faults during which a node stays in the cluster."""
+FAULTS = (KILLED, STOPPED, FROZEN, CUT_OFF, CUT_FROM_PEERS, REPLACED, *STAYS_UP)
 POLL_S = 0.25
 #: What both programs print if a thread or a task fails, even if the process survives.
 CRASH_TEXTS = ("panicked at", "Traceback (most recent call last)")
@@ -44,6 +50,7 @@ class Nodes:
         self._record, self._commands, self._draw = record, commands, draw
         names = list(commands)
         self.programs = [names[slot % len(names)] for slot in range(slots)]
+        self.slow_links = ExitStack()
         self._terms: set[int] = set()
         self._http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         token_file = folder / "http-token"
@@ -70,6 +77,13 @@ class Nodes:
             network.cut_all(slot)
         elif fault == CUT_FROM_PEERS:
             network.cut(slot, set(cluster.slots) - {slot})
+        elif fault == CUT_FROM_CLIENTS:
+            network.cut_clients(slot, CLIENT_PORT)
+        elif fault == CUT_FROM_HALF:
+            network.cut_some_clients(slot, CLIENT_PORT)
+        elif fault == SLOW_LINKS:
+            round_trip_s = self._draw.uniform(0.32, 0.6)
+            self.slow_links.enter_context(slow_links(network, cluster.slots, round_trip_s))
         elif fault != STOPPED:
             cluster.kill(slot)
         elif code := cluster.stop(slot):
@@ -81,7 +95,9 @@ class Nodes:
         assert network is not None
         if fault == FROZEN:
             cluster.thaw(slot)
-        elif fault in (CUT_OFF, CUT_FROM_PEERS):
+        elif fault == SLOW_LINKS:
+            self.slow_links.close()
+        elif fault in (CUT_OFF, CUT_FROM_PEERS, CUT_FROM_CLIENTS, CUT_FROM_HALF):
             network.heal(slot)
         else:
             old = self.programs[slot]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ticketing_server.peers import frames
 from ticketing_server.peers.messages import Found, PeerHello, versions_fit
+from ticketing_server.peers.round_trips import SAMPLES, of_majority
 from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import InstallSnapshot, Message
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
     from ticketing_sim.world import World
 
 _LINK_TICK_NS = 100 * MS
+_ECHO_NS = 500 * MS
 _BROKEN_NS = 50 * MS
 _CHUNK_NS = 500 * MS
 _RESTART_NS = 300 * MS
@@ -72,9 +75,11 @@ class Cluster:
         """How long a snapshot takes to arrive in chunks, or 0 if it arrives in one piece."""
         self._uploads: dict[tuple[int, int], InstallSnapshot] = {}
         self._compared_at = 0
+        self._round_trips_ns = [deque([0], SAMPLES) for _ in range(size)]
         for host in self.hosts:
             self.world.schedule.after(random.randrange(100 * MS), "start", self.start, host)
         self._tick()
+        self._measure()
 
     def begin_history(self) -> None:
         """Expect a new cluster id. A node moves to the new history when it is wiped."""
@@ -215,6 +220,17 @@ class Cluster:
         for host in hosts:
             host.writer.prepare()
         self.world.schedule.after(_LINK_TICK_NS, "links", self._tick)
+
+    def _measure(self) -> None:
+        """Tell each node the shortest of its latest round trips to a majority, as echoes would."""
+        distance_ns = self.world.network.distance_ns
+        for host, samples in zip(self.hosts, self._round_trips_ns, strict=True):
+            paths = [(host.name, it.name) for it in self.hosts if self._is_linked(host, it)]
+            trips_ns = (distance_ns.get(path, 0) + distance_ns.get(path[::-1], 0) for path in paths)
+            samples.append(of_majority(trips_ns, self.size))
+            if host.is_alive and not host.is_suspended:
+                host.node.measured(min(samples))
+        self.world.schedule.after(_ECHO_NS, "echoes", self._measure)
 
     def _look_after(self, one: ClusterHost, other: ClusterHost) -> None:
         network = self.world.network

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import permutations
 from typing import TYPE_CHECKING
 
 from ticketing_server.protocol.limits import TABLE_VERSION
@@ -39,6 +40,7 @@ class ClusterFaults(Faults):
             self._kinds += [
                 (self.part_nodes, 8), (self.transfer, 4), (self.wipe_node, 2),
                 (self.lose_messages, 3), (self.crash_all, 1), (self.differ_in_versions, 1),
+                (self.slow_all_links, 1),
             ]  # fmt: skip
         if self.cluster.began_old and not self.world.is_plain:
             self._kinds.append((self.upgrade_node, 3 + 2 * self.cluster.size))
@@ -320,6 +322,24 @@ class ClusterFaults(Faults):
                 paths = _both(paths)
         self.world.network.block(paths)
         self._for(self._some_time(), lambda: self.world.network.unblock(paths))
+
+    def slow_all_links(self) -> None:
+        """Slow every link between nodes down. As they speed up, the leader is often cut off."""
+        network, hosts = self.world.network, self.cluster.hosts
+        self.world.count("all links slow")
+        one_way_ns = self.random.randrange(100 * MS, 350 * MS)
+        for one, other in permutations(hosts, 2):
+            network.distance_ns[one.name, other.name] = one_way_ns + self.random.randrange(20 * MS)
+
+        def undo() -> None:
+            network.distance_ns.clear()
+            leader = self.cluster.leader()
+            if leader is not None and not self._is_over and self.random.random() < 0.7:
+                paths = _both((leader.name, host.name) for host in hosts if host is not leader)
+                network.block(paths)
+                self._for(self._some_time(), lambda: network.unblock(paths))
+
+        self._for(3_000 * MS + self._some_time(), undo)
 
     def lose_messages(self) -> None:
         """Drop and duplicate messages for a while."""

@@ -27,7 +27,7 @@ class Links(Trials):
             host.writer.is_hung, host.writer.slow_ns = False, 0
         self._repair("on bad links")
         held = self._acquire(b"held on bad links", PROMPT_NS)
-        trials = [self._bad_minority] * 6 + [self._all_distant, self._all_narrow]
+        trials = [self._bad_minority] * 6 + [self._all_distant, self._all_narrow, self._all_slow]
         self.random.choice(trials)(held)
         network.narrow.clear()
         network.distance_ns.clear()
@@ -65,6 +65,20 @@ class Links(Trials):
         self._release(held, PROMPT_NS)
         if (later := self._leader().node.raft.term) != term:
             raise Broken(f"distance took the cluster from term {term} to term {later}")
+
+    def _all_slow(self, held: HeldTicket) -> None:
+        """Every round trip is too long without the followers' extras. Grants resume, and go on."""
+        self.world.count("trial: all slow")
+        one_way_ns = self.random.randrange(160 * MS, 340 * MS)
+        self.world.network.distance_ns.update(dict.fromkeys(_paths(self.cluster.hosts), one_way_ns))
+        self._pass_large(10 * SECOND)
+        self._wait(3 * SECOND)
+        term = self._leader().node.raft.term
+        for _ in range(3):
+            self._pass_large(PROMPT_NS)
+        self._release(held, PROMPT_NS)
+        if (later := self._leader().node.raft.term) != term:
+            raise Broken(f"slow links took the cluster from term {term} to term {later}")
 
     def _all_narrow(self, held: HeldTicket) -> None:
         """No large message passes. Only as many leaders are tried as the cluster can spare."""

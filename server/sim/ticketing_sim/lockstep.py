@@ -105,6 +105,7 @@ class LockstepRaft(Raft):
     synced = _repeated("synced")
     unreachable = _repeated("unreachable")
     receiving = _repeated("receiving")
+    measured = _repeated("measured")
     reconnected = _repeated("reconnected")
     disk_full = _repeated("disk_full")
     found = _repeated("found")

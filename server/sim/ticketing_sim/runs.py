@@ -37,6 +37,7 @@ RARE = (
     "trial: all distant", "trial: all narrow", "trial: slow snapshot", "trial: damaged snapshot",
     "trial: deleted snapshot", "event snapshot_damaged", "disaster: the successor only extends",
     "disaster: the successor only grows", "node stopped-replaced", "node stopped-gave-way",
+    "trial: all slow", "all links slow",
 )  # fmt: skip
 """Events that must happen at least once in every CI run."""
 NOT_IN_RUST = ("version 3 granted", "version 3 undecided")

@@ -183,12 +183,9 @@ def test_a_link_that_breaks_at_each_large_packet_is_back_before_an_election(
 
 
 def test_each_release_gets_a_reply_that_it_can_read() -> None:
-    reply = HeartbeatReply(1, 2, 3, 4, 5, False, True)
-    sizes = [
-        len(frames.encode(readable_reply(reply, extras)))
-        for extras in (None, CardExtras(), CardExtras(is_alone=False))
-    ]
-    assert sizes == [25, 25, 35]
+    reply, newest = HeartbeatReply(1, 2, 3, 4, 5, False, True, 380), CardExtras(is_alone=False)
+    cards = ((None, None), (CardExtras(), None), (newest, None), (newest, 0))
+    assert [len(frames.encode(readable_reply(reply, *card))) for card in cards] == [25, 25, 35, 37]
 
 
 def test_only_the_first_look_up_is_awaited_and_not_for_ever(

@@ -66,6 +66,8 @@ from ticketing_server.raft.timing import MS, Timing, Windows
 
 from tests.raft.raft_network import CLUSTER, Checks, Disk
 
+_TIMING = Timing(extra_max_ns=0)
+"""No link is slow, so a restarted node needn't wait for a promise. test_raft_slow_links.py does."""
 SCENARIOS = Path(__file__).parent / "scenarios"
 _PROBING_NS = 50 * MS
 
@@ -181,7 +183,7 @@ class Scenario:
                 yield place.patience_ns
 
         place.core = Raft(
-            int(node), place.disk.restored(), patience(), self.now_ns, Timing(), self.windows
+            int(node), place.disk.restored(), patience(), self.now_ns, _TIMING, self.windows
         )
         place.held = []
         place.role = place.core.role

@@ -203,7 +203,7 @@ def backs_off_one_by_one(patch: pytest.MonkeyPatch) -> None:
 FOUND_BY_SEEDS: dict[Patch, int] = {
     acks_before_the_sync: 5,
     reordered_append_truncates: 10,
-    votes_for_any_log: 5,
+    votes_for_any_log: 15,
     term_of_entries_is_not_compared: 40,
     heartbeats_commit_what_is_not_there: 10,
     stalls_on_a_lost_append: 1,

@@ -305,7 +305,7 @@ def test_a_member_votes_that_lacks_the_entry_which_says_it_is_one() -> None:
     node = Raft(1, Restored(entries=(Entry(1, 1, NOOP, 0, b""),)), entropy(), 0)
     node.history.push(1, others)
     assert not node.is_voter
-    now = node.timing.refusal_ns
+    now = node.promised_until_ns
     node.step(VoteRequest(2, 1, 3, False, 0, 0, False), now)
     assert [reply.granted for reply in _replies(node, now)] == [False]
     node.step(VoteRequest(3, 1, 4, False, 1, 1, False), now)

@@ -96,6 +96,13 @@ class Network:
         self._nft(slot, f"add rule inet {TABLE} input ip saddr {clients} tcp dport {port} drop")
         self._nft(slot, f"add rule inet {TABLE} output ip daddr {clients} tcp sport {port} drop")
 
+    def cut_some_clients(self, slot: int, port: int) -> None:
+        """Silence about half of a node's client connections, and let no new one in."""
+        rule = f"add rule inet {TABLE} input ip saddr {self.gateway} tcp dport {port}"
+        self._nft(slot, f"{rule} tcp flags syn drop")
+        # Linux gives even ports to outgoing connections.
+        self._nft(slot, f"{rule} tcp sport & 2 == 2 drop")
+
     def cut_all(self, slot: int) -> None:
         """Drop all packets that a node sends or receives, as if its machine had died."""
         for hook in ("input", "output"):

@@ -26,6 +26,10 @@ impl<'a> Fields<'a> {
         self.u8().map(|byte| byte != 0)
     }
 
+    pub fn u16(&mut self) -> Option<u16> {
+        self.array().map(u16::from_be_bytes)
+    }
+
     pub fn u32(&mut self) -> Option<u32> {
         self.array().map(u32::from_be_bytes)
     }

@@ -264,6 +264,10 @@ impl PyNode {
         self.run(|node| node.receiving(node_id))
     }
 
+    fn measured(&self, round_trip_ns: u64) -> PyResult<()> {
+        self.run(|node| node.measured(round_trip_ns))
+    }
+
     fn peer_up(&self, hello: As<PeerHello>, now_ns: u64) -> PyResult<()> {
         self.run(|node| node.peer_up(&hello.0, now_ns))
     }

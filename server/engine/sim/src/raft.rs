@@ -138,6 +138,10 @@ impl PyRaft {
         guarded(|| self.0.receiving(node))
     }
 
+    fn measured(&mut self, round_trip_ns: u64) -> PyResult<()> {
+        guarded(|| self.0.measured(round_trip_ns))
+    }
+
     fn reconnected(&mut self, node: u64) -> PyResult<()> {
         guarded(|| self.0.reconnected(node))
     }

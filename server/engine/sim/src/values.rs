@@ -84,7 +84,7 @@ macro_rules! plain {
     )*};
 }
 
-plain!(bool, u8, u32, u64, i64, usize, String, (u8, u8), Member, Vec<u8>, [u8; CLUSTER_ID_BYTES]);
+plain!(bool, u8, u16, u32, u64, i64, usize, String, (u8, u8), Member, Vec<u8>, [u8; CLUSTER_ID_BYTES]);
 
 /// Convert vectors to this Python type, and from anything iterable.
 macro_rules! sequence {
@@ -137,7 +137,8 @@ record! {
     "raft.timing" Windows { append_bytes, messages, bytes, unsynced_entries, uncommitted_bytes }
     "raft.timing" Timing {
         heartbeat_ns, election_min_ns, election_span_ns, gone_span_ns, retry_min_ns, retry_span_ns, refusal_ns,
-        confirmed_for_ns, step_down_ns, sync_hangs_ns, sync_lag_factor, sync_dead_ns, patience_max_ns, stall_ns,
+        confirmed_for_ns, slow_links_ns, extra_max_ns, step_down_ns, sync_hangs_ns,
+        sync_lag_factor, sync_dead_ns, patience_max_ns, stall_ns,
         transfer_ns, snapshot_again_ns, replace_ns, delivery_ns, delivery_round_trips, snapshot_delivery_ns,
         late_for_ns, stay_out_ns, stay_out_max_ns, setback_ns, tenure_ns
     }
@@ -181,7 +182,7 @@ messages! {
     Append { prev_index, prev_term, entries, commit, round }
     AppendReply { accepted, index, hint_index, hint_term, round }
     Heartbeat { commit, round }
-    HeartbeatReply { round, received, has_given_way, is_receiving }
+    HeartbeatReply { round, received, has_given_way, is_receiving, extra_ms }
     VoteRequest { pre, last_index, last_term, transfer }
     VoteReply { campaign, pre, granted }
     InstallSnapshot { snapshot, round };

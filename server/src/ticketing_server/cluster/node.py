@@ -150,6 +150,10 @@ class ClusterNode:
         """Record that part of a peer's entries or snapshot has arrived. This needs no turn."""
         self.raft.receiving(node_id)
 
+    def measured(self, round_trip_ns: int) -> None:
+        """Record the round trip to this node's nearest majority. This needs no turn."""
+        self.raft.measured(round_trip_ns)
+
     def needs_snapshot(self, message: InstallSnapshot) -> bool:
         """Return whether this node needs the offered snapshot and has disk space for it."""
         return not self.raft.is_full and message.snapshot.index > self.raft.commit

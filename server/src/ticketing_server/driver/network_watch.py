@@ -1,4 +1,4 @@
-"""Logs trouble between nodes that are connected: delay, undelivered entries and clocks."""
+"""Tells the node its round trip, and logs trouble with connected peers: delay, loss and clocks."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import ClusterStatus
 from ticketing_server.driver.peers.transport import Peers
+from ticketing_server.raft.core import Raft
 from ticketing_server.raft.giving_way import LATE, UNDELIVERED
 from ticketing_server.raft.state import LEADER
 from ticketing_server.raft.timing import MS, Timing
@@ -29,14 +30,15 @@ Log = Callable[[str, str, dict[str, Any], str], None]
 text."""
 
 
-def too_far(peers: Peers, status: ClusterStatus, timing: Timing) -> str:
+def too_far(peers: Peers, status: ClusterStatus, raft: Raft) -> str:
     """Return a reason if the distance between the nodes stops grants, otherwise ""."""
+    timing, extra_ns = raft.timing, raft.timer.extra_ns
     if status.leader_slot is None:
         delay_ns, who = peers.to_majority_ns(status.slot), "this node"
-        is_too_far = delay_ns > timing.round_trip_max_ns
+        is_too_far = delay_ns > timing.round_trip_max_ns + timing.extra_max_ns
     else:
         delay_ns, who = peers.to_majority_ns(status.leader_slot), "the leader"
-        is_too_far = delay_ns >= timing.confirmed_for_ns and status.role != LEADER
+        is_too_far = delay_ns >= timing.confirmed_for_ns + extra_ns and status.role != LEADER
     if not is_too_far:
         return ""
     return f"the round trip between {who} and a majority is too long: {_limit(timing)}"
@@ -44,7 +46,8 @@ def too_far(peers: Peers, status: ClusterStatus, timing: Timing) -> str:
 
 def _limit(timing: Timing) -> str:
     return (
-        f"for a leader to grant anything, it must stay below {timing.round_trip_max_ns // MS} ms;"
+        f"for a leader to grant anything, it must stay below {timing.round_trip_max_ns // MS} ms,"
+        f" or {(timing.round_trip_max_ns + timing.extra_max_ns) // MS} ms if all links are slow;"
         " put a majority of the nodes closer together"
     )
 
@@ -63,10 +66,11 @@ class NetworkWatch:
 
     def check(self, peers: Peers, now_ns: int) -> None:
         """Log what is wrong, and repeat it once a minute. Call this about once a second."""
+        self._node.measured(peers.to_majority_ns(peers.settings.slot))
         self._check_clocks(peers.clocks())
         raft = self._node.raft
         for slot, delay_ns in peers.round_trips_ns().items():
-            is_over = delay_ns > raft.timing.round_trip_max_ns
+            is_over = delay_ns > raft.timing.round_trip_max_ns + raft.timer.extra_ns
             if delay_ns >= SLOW_PEER_NS and self._is_due(("slow", slot, is_over), now_ns):
                 text = f"the round trip to slot {slot} takes {delay_ns // MS} ms"
                 fields = {"slot": slot, "round_trip_ms": delay_ns // MS}

@@ -66,7 +66,7 @@ class NodeWatch:
         if peers is not None and (reason := self._strands_majority(peers)):
             return reason
         status = node.cluster_status()
-        if peers is not None and (delay := too_far(peers, status, node.raft.timing)):
+        if peers is not None and (delay := too_far(peers, status, node.raft)):
             return delay
         if status.leader_slot is None:
             reason = "" if peers is None else no_leader.why(

@@ -57,7 +57,8 @@ _APPEND_REPLY = formats.APPEND_REPLY_HEAD
 _HEARTBEAT = formats.HEARTBEAT_HEAD
 _HEARTBEAT_REPLY = formats.HEARTBEAT_REPLY_HEAD
 _RECEIVED = formats.PROGRESS_HEAD
-_RECEIVING = struct.Struct(_RECEIVED.format + "?")
+_PROGRESS = {it.size: it for it in (struct.Struct(_RECEIVED.format + end) for end in ("?", "?H"))}
+"""The longer forms of a reply's progress, by size."""
 _VOTE_REQUEST = formats.VOTE_REQUEST_HEAD
 _VOTE_REPLY = formats.VOTE_REPLY_HEAD
 _TIMEOUT_NOW = formats.TIMEOUT_NOW_HEAD
@@ -191,7 +192,9 @@ def _heartbeat(m: Heartbeat) -> bytes:
 def _heartbeat_reply(m: HeartbeatReply) -> bytes:
     progress = b""
     if m.received is not None:
-        progress = _RECEIVED.pack(m.received, m.has_given_way) + b"\1" * m.is_receiving
+        progress = _RECEIVED.pack(m.received, m.has_given_way)
+        if m.extra_ms or m.is_receiving:
+            progress += bytes([m.is_receiving]) + (m.extra_ms.to_bytes(2) if m.extra_ms else b"")
     return frame(HEARTBEAT_REPLY, _HEARTBEAT_REPLY.pack(m.term, m.round), progress)
 
 
@@ -276,7 +279,7 @@ def _decode_heartbeat(body: bytes, sender: int, to: int) -> Heartbeat:
 def _decode_heartbeat_reply(body: bytes, sender: int, to: int) -> HeartbeatReply:
     fields, progress = _HEARTBEAT_REPLY.unpack_from(body), body[_HEARTBEAT_REPLY.size :]
     if progress:
-        fields += (_RECEIVING if len(progress) > _RECEIVED.size else _RECEIVED).unpack(progress)
+        fields += _PROGRESS.get(len(progress), _RECEIVED).unpack(progress)
     return HeartbeatReply(sender, to, *fields)
 
 

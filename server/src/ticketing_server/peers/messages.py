@@ -46,8 +46,12 @@ class Found(NamedTuple):
     entry: Entry
 
 
-def readable_reply(reply: HeartbeatReply, extras: CardExtras | None) -> HeartbeatReply:
+def readable_reply(
+    reply: HeartbeatReply, extras: CardExtras | None, protection: int | None
+) -> HeartbeatReply:
     """Return a heartbeat reply without the fields that the receiver's release can't read."""
+    if reply.extra_ms and protection is None:
+        reply = replace(reply, extra_ms=0)
     if extras is None or (reply.is_receiving and extras.is_alone is None):
         # A reply that says nothing about progress keeps such a leader from giving way.
         return replace(reply, received=None)

@@ -54,7 +54,7 @@ from ticketing_server.raft.state import (
     NodeState,
     Restored,
 )
-from ticketing_server.raft.timing import Timing, Windows
+from ticketing_server.raft.timing import MS, Timing, Windows
 
 FOUNDING_TERM = 1
 """The term of a cluster's first entry. It never has a leader."""
@@ -83,7 +83,7 @@ class Raft(NodeState):
     ) -> None:  # fmt: skip
         """Start as a follower with the state from disk.
 
-        Vote requests are rejected for the first 400 ms.
+        Vote requests are rejected for the first 400 ms, or 800 ms if the node has a log.
         """
         super().__init__(
             node_id, restored, entropy, now_ns, timing or Timing(), windows or Windows()
@@ -94,7 +94,6 @@ class Raft(NodeState):
         The data is from this node's most recent term as leader. Replies from unlisted nodes are
         ignored.
         """
-        self._started_ns = now_ns
         self._was_elected = False
         self._enter(Follower(self))
 
@@ -173,6 +172,11 @@ class Raft(NodeState):
         """Record that part of a peer's `Append` or snapshot has arrived, and more is to come."""
         if node == self.leader and isinstance(self._state, Follower):
             self._state.is_receiving = True
+
+    def measured(self, round_trip_ns: int) -> None:
+        """Record the round trip to this node's nearest majority, or 0 if it is unknown."""
+        extra_ns = min(round_trip_ns // MS * MS, self.timing.extra_max_ns)
+        self.timer.extra_ns = extra_ns if round_trip_ns > self.timing.slow_links_ns else 0
 
     def reconnected(self, node: int) -> None:
         """Record that a peer has connected. Messages sent while it was away were lost."""
@@ -366,11 +370,10 @@ class Raft(NodeState):
     # Handling vote requests
 
     def _refuses_votes(self) -> bool:
-        if self._hears_leader(self.now_ns):
+        now_ns, state = self.now_ns, self._state
+        if now_ns < self.promised_until_ns or self._hears_leader(now_ns):
             return True
-        # Also reject vote requests for a short time after startup, because this node may have heard
-        # from a leader just before it restarted.
-        return self.now_ns - self._started_ns < self.timing.refusal_ns
+        return isinstance(state, Leader) and state.has_promises(now_ns)
 
     def _on_vote_request(self, message: VoteRequest) -> None:
         # This node may vote even if its own log doesn't list it as a voter. The entry that added it

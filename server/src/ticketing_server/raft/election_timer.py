@@ -24,6 +24,8 @@ class ElectionTimer:
         """How many elections in a row this node has started without a leader being elected."""
         self.sync_ns = 0
         """How long this node's last disk write took."""
+        self.extra_ns = 0
+        """How much longer this node waits for a leader, because its links are slow."""
         self._made_way_term = -1
         self._timing = timing
         self._entropy = entropy
@@ -33,8 +35,8 @@ class ElectionTimer:
 
     def restart(self, now_ns: int) -> None:
         """Restart the timer with a normal election timeout."""
-        timing = self._timing
-        self.deadline_ns = now_ns + timing.election_min_ns + self._draw(timing.election_span_ns)
+        min_ns = self._timing.election_min_ns + self.extra_ns
+        self.deadline_ns = now_ns + min_ns + self._draw(self._timing.election_span_ns)
 
     def retry(self, now_ns: int) -> None:
         """Set the deadline for the next attempt. The delay doubles with each failed attempt."""

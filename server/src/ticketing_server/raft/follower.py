@@ -12,6 +12,7 @@ from ticketing_server.raft.messages import (
     TimeoutNow,
 )
 from ticketing_server.raft.state import CANDIDATE, FOLLOWER, PRE_CANDIDATE, NodeState
+from ticketing_server.raft.timing import MS
 
 
 class Follower:
@@ -55,7 +56,8 @@ class Follower:
         node = self._node
         if peer == node.leader and node.heard_ns is not None:
             others = [member for _, member in node.configuration.members if member != peer]
-            node.timer.leader_gone(node.heard_ns, is_first=others[:1] == [node.node_id])
+            heard_ns = max(node.heard_ns, node.promised_until_ns - node.timing.refusal_ns)
+            node.timer.leader_gone(heard_ns, is_first=others[:1] == [node.node_id])
 
     def _hear(self, leader: int) -> None:
         node = self._node
@@ -67,11 +69,16 @@ class Follower:
         self._hear(message.sender)
         node = self._node
         node.commit_to(message.commit)
+        # After a restart, only a log on its disk tells a node that it may have promised an extra.
+        extra_ns = node.timer.extra_ns if node.stable_index else 0
+        if extra_ns:
+            until_ns = node.now_ns + node.timing.refusal_ns + extra_ns
+            node.promised_until_ns = max(node.promised_until_ns, until_ns)
         node.send(
             HeartbeatReply(
                 node.node_id, message.sender, node.term, message.round,
                 None if node.is_full else self._received,
-                bool(node.setbacks.stay_out_ns(node.now_ns)), self.is_receiving,
+                bool(node.setbacks.stay_out_ns(node.now_ns)), self.is_receiving, extra_ns // MS,
             )
         )  # fmt: skip
         self.is_receiving = False

@@ -26,6 +26,7 @@ from ticketing_server.raft.messages import (
 from ticketing_server.raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from ticketing_server.raft.rounds import Rounds
 from ticketing_server.raft.state import FOLLOWER, LEADER, NodeState
+from ticketing_server.raft.timing import MS
 
 _COMMITS_TIMED = 8
 
@@ -192,8 +193,23 @@ class Leader:
             return True
         if self.transfer_target is not None and self.transfer_target.is_sent:
             return False
+        return self.rounds.confirmed > 0 and self._is_timely(now_ns)
+
+    def _is_timely(self, now_ns: int) -> bool:
         age_ns = now_ns - self.rounds.confirmed_sent_ns
-        return self.rounds.confirmed > 0 and age_ns < self._node.timing.confirmed_for_ns
+        return age_ns < self._node.timing.confirmed_for_ns or self.has_promises(now_ns)
+
+    def has_promises(self, now_ns: int) -> bool:
+        """Return whether a majority's heartbeat replies, with their extras, still confirm it.
+
+        Only today's voters count, because two changes of members can be quicker than an extra.
+        """
+        node = self._node
+        promised = sum(
+            voter == node.node_id or now_ns < self.peers[voter].confirms_until_ns
+            for voter in node.history.voters
+        )
+        return promised >= node.configuration.majority
 
     def _on_heartbeat_reply(self, message: HeartbeatReply) -> None:
         node = self._node
@@ -204,7 +220,11 @@ class Leader:
             received, peer.snapshot_ns = None, node.now_ns
         peer.delivery.reported(received, node.now_ns)
         peer.has_given_way = message.has_given_way
-        if node.now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns:
+        if (sent_ns := self.rounds.sent_ns(message.round)) is not None:
+            extra_ns = min(message.extra_ms * MS, node.timing.extra_max_ns)
+            until_ns = sent_ns + node.timing.confirmed_for_ns + extra_ns
+            peer.confirms_until_ns = max(peer.confirms_until_ns, until_ns)
+        if self._is_timely(node.now_ns):
             self._timely_ns = node.now_ns
         if node.now_ns - self._timely_ns >= node.timing.late_for_ns:
             self._give_way(LATE)

@@ -135,6 +135,8 @@ class HeartbeatReply:
     """Whether the sender has recently stepped down because it couldn't serve."""
     is_receiving: bool = False
     """Whether part of an `Append` or a snapshot has arrived since the sender's last reply."""
+    extra_ms: int = 0
+    """How much longer than usual the sender promises to neither vote nor stand."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,8 @@ class Progress:
         Until the first reply arrives, this is the time at which this object was created.
         """
         self.answered = False
+        self.confirms_until_ns = 0
+        """Until when the peer's heartbeat replies, with their extras, confirm the leader."""
         self.paused = False
         """Whether the leader must wait for a reply before sending another probe."""
         self.paused_round = 0

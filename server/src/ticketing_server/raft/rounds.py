@@ -9,6 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 
+_KEPT = 32
+"""How many rounds are remembered. A leader steps down if far fewer are unconfirmed."""
+
 
 class Rounds:
     """Tracks heartbeat rounds within one term."""
@@ -23,19 +26,23 @@ class Rounds:
         """The number of the latest heartbeat round that a majority has acknowledged."""
         self.begun_ns = now_ns
         """When the latest heartbeat round began."""
-        self._sent: deque[tuple[int, int]] = deque()
+        self._sent_ns: deque[int] = deque(maxlen=_KEPT)
 
     def begin(self, now_ns: int) -> int:
         """Begin a heartbeat round and return its number."""
         self.last += 1
         self.begun_ns = now_ns
-        self._sent.append((self.last, now_ns))
+        self._sent_ns.appendleft(now_ns)
         return self.last
+
+    def sent_ns(self, number: int) -> int | None:
+        """Return when a round was sent, or None if it is too old or has never begun."""
+        return self._sent_ns[age] if 0 <= (age := self.last - number) < len(self._sent_ns) else None
 
     def confirm(self, number: int) -> None:
         """Record that a majority has acknowledged a heartbeat round.
 
         Stale acknowledgements are ignored.
         """
-        while self._sent and self._sent[0][0] <= number:
-            self.confirmed, self.confirmed_sent_ns = self._sent.popleft()
+        if number > self.confirmed and (sent_ns := self.sent_ns(number)) is not None:
+            self.confirmed, self.confirmed_sent_ns = number, sent_ns

@@ -123,6 +123,14 @@ class NodeState:
             self._configure(entry)
         self.now_ns = now_ns
         self.timer = ElectionTimer(timing, entropy, now_ns)
+        self.promised_until_ns = now_ns + timing.refusal_ns
+        """Until this time, a leader may rely on this node to neither vote nor stand.
+
+        A node with a log may have promised the longest extra just before it stopped.
+        """
+        if self.log.last_index:
+            self.promised_until_ns += timing.extra_max_ns
+            self.timer.postpone(now_ns, timing.extra_max_ns)
         self.setbacks = Setbacks(timing)
         self.saves = Saves(self.log.last_index)
         self._saved_hard = restored.hard_state
@@ -180,6 +188,8 @@ class NodeState:
             return False
         may_campaign = self.may_campaign and not self.sync_hangs() and not self.is_saving_vote
         if self.setbacks.stays_out(self.heard_ns, self.now_ns):
+            may_campaign = False
+        if self.now_ns < self.promised_until_ns:
             may_campaign = False
         return self.timer.expire(self.now_ns, may_campaign=may_campaign)
 

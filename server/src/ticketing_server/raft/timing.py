@@ -38,6 +38,13 @@ class Timing:
     Leadership is confirmed when a majority acknowledges a heartbeat. The period starts when that
     heartbeat was *sent*.
     """
+    slow_links_ns: int = 250 * MS
+    """A node has an *extra* while its round trip to a majority takes longer than this.
+
+    The extra is that round trip, up to `extra_max_ns`. A follower promises to refuse votes for that
+    much longer, and its leader then counts the acknowledgement for that much longer.
+    """
+    extra_max_ns: int = 400 * MS
     step_down_ns: int = 800 * MS
     """How long a leader can go without acknowledgement from a majority before stepping down.
 
@@ -86,7 +93,10 @@ class Timing:
 
     @property
     def round_trip_max_ns(self) -> int:
-        """The longest round trip to a majority with which a leader is confirmed without a gap."""
+        """The longest round trip to a majority with which a leader is confirmed without a gap.
+
+        The followers' extra comes on top.
+        """
         return self.confirmed_for_ns - self.heartbeat_ns
 
 

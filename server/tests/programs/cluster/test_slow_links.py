@@ -8,9 +8,9 @@ import pytest
 from ticketing import sync
 from ticketing_server.peers.frames import APPEND
 
-from tests.patience import eventually
+from tests.patience import WAIT_S, eventually
 from tests.programs.linked_cluster import LinkedCluster, at_once
-from tests.programs.servers import status
+from tests.programs.servers import PYTHON, status, ticketingd
 
 pytestmark = pytest.mark.slow
 
@@ -23,7 +23,7 @@ def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path) -> None
     with LinkedCluster(tmp_path) as cluster:
         cluster.launch(0, 1, 2)
         cluster.leading()
-        cluster.carry = lambda sender, receiver, frame: [(0.19, frame)]
+        cluster.carry = lambda sender, receiver, frame: [(0.45, frame)]
         for node in cluster.running:
             eventually(lambda n=node: "round trip" in why_not_ready(n), "the node is not ready")
             eventually(
@@ -32,7 +32,7 @@ def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path) -> None
             lines = node.get("/metrics").splitlines()
             seconds = [float(line.split()[1]) for line in lines if "round_trip_seconds{" in line]
             assert len(seconds) == 2
-            assert min(seconds) >= 0.3
+            assert min(seconds) >= 0.7
         cluster.carry = at_once
         cluster.leading()
 
@@ -63,3 +63,21 @@ def test_a_leader_that_gives_way_names_the_mtu(tmp_path: Path) -> None:
         eventually(lambda: "gave way" in leader.logged("entries_not_received"), "a warning")
         assert "MTU" in leader.logged("entries_not_received")
         assert cluster.leading() is not leader
+
+
+@pytest.mark.parametrize("followers", ["alike", "mixed"])
+def test_a_cluster_serves_while_all_links_are_slow(
+    followers: str, program: list[str], tmp_path: Path
+) -> None:
+    with LinkedCluster(tmp_path) as cluster:
+        if followers == "mixed":
+            cluster.nodes[0].program = ticketingd() if program == PYTHON else PYTHON
+        cluster.start()
+        with sync.connect(cluster.url) as client, client.acquire("held") as held:
+            cluster.carry = lambda sender, receiver, frame: [(0.19, frame)]
+            # The requests that were confirmed before the links slowed down prove nothing.
+            cluster.nodes[0].logs("peer_slow .*takes 3")
+            client.acquire("key", wait_timeout=WAIT_S).release()
+            cluster.kill(cluster.leader())
+            client.acquire("key", wait_timeout=WAIT_S).release()
+            held.extend(60.0)

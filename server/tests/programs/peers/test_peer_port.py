@@ -312,3 +312,24 @@ def test_clocks_are_exchanged_and_a_distant_one_is_reported(
     assert before_ms <= int.from_bytes(control.read(frames.CLOCK).body) <= time.time_ns() // 10**6
     control.send(frame(frames.CLOCK, (before_ms + 1_000 * ahead_s).to_bytes(8)))
     empty.logs("clock_skew", f"{word} this node's")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protection", [None, 0], ids=["released", "today"])
+def test_only_a_leader_that_can_read_it_is_promised_an_extra(
+    protection: int | None, empty: Beside
+) -> None:
+    def extra_ms() -> int:
+        body = control.read(frames.ECHO).body
+        sent_ns = int.from_bytes(body[:8]) - 380_000_000
+        control.send(frame(frames.ECHO_REPLY, sent_ns.to_bytes(8) + body[8:]))
+        control.send(frames.encode(Heartbeat(0, 0, first.term, 0, 1)))
+        return frames.decode(*control.read(frames.HEARTBEAT_REPLY), 0, 0).extra_ms
+
+    card = {"serves_version_3": False, "protection": protection}
+    control, bulk = empty.pair(is_empty=False, cluster_id=OTHER_CLUSTER, **card)
+    first = founding_entry(Configuration(OTHER_CLUSTER, ((0, 10), (1, CARD.node_id), (2, 30)), 3))
+    bulk.send(frames.encode(Append(0, 0, first.term, 0, 0, (first,), 1, 1)))
+    while not empty.lines("peer_slow"):
+        extra_ms()
+    assert (380 <= extra_ms() <= 400) == (protection is not None)

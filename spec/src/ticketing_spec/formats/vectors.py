@@ -231,6 +231,12 @@ def _frames(formats: Formats) -> Iterator[Example]:
         "heartbeat_reply-newest": _message(
             "heartbeat_reply", term=4, round=77, progress=progress | {"is_receiving": True}
         ),
+        "heartbeat_reply-extra": _message(
+            "heartbeat_reply",
+            term=4,
+            round=77,
+            progress=progress | {"is_receiving": False, "extra_ms": 380},
+        ),
         "vote_request": _message(
             "vote_request", term=5, pre=True, last_index=9, last_term=4, transfer=False
         ),

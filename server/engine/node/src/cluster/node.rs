@@ -155,6 +155,11 @@ impl<S> ClusterNode<S> {
         self.raft.receiving(node_id);
     }
 
+    /// Record the round trip to this node's nearest majority. This needs no turn.
+    pub fn measured(&mut self, round_trip_ns: u64) {
+        self.raft.measured(round_trip_ns);
+    }
+
     /// Return whether this node needs an offered snapshot, and has disk space for it.
     pub fn needs_snapshot(&self, message: &Message) -> bool {
         !self.raft.is_full && matches!(&message.body, Body::InstallSnapshot(it) if it.snapshot.index > self.raft.commit)

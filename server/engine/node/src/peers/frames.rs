@@ -147,7 +147,12 @@ pub fn encode(out: &mut Vec<u8>, message: &Message) {
         Body::HeartbeatReply(it) => put_with(out, FRAME_HEARTBEAT_REPLY, |out| {
             out.numbers(&[term, it.round]);
             if let Some(received) = it.received {
-                out.numbers(&[received]).flag(it.has_given_way).extend(it.is_receiving.then_some(1));
+                out.numbers(&[received]).flag(it.has_given_way);
+                if it.extra_ms > 0 {
+                    out.flag(it.is_receiving).extend(it.extra_ms.to_be_bytes());
+                } else {
+                    out.extend(it.is_receiving.then_some(1));
+                }
             }
         }),
         Body::VoteRequest(it) => put_with(out, FRAME_VOTE_REQUEST, |out| {
@@ -218,6 +223,9 @@ fn decode_body(kind: u8, it: &mut Fields) -> Option<Body> {
             if !it.0.is_empty() {
                 (reply.received, reply.has_given_way) = (Some(it.u64()?), it.bool()?);
                 reply.is_receiving = it.bool().unwrap_or(false);
+                if !it.0.is_empty() {
+                    reply.extra_ms = it.u16()?;
+                }
             }
             Body::HeartbeatReply(reply)
         }

@@ -36,7 +36,10 @@ pub struct Found {
 }
 
 /// Remove the fields of a heartbeat reply that the receiver's release can't read.
-pub fn make_readable(reply: &mut HeartbeatReply, extras: Option<&CardExtras>) {
+pub fn make_readable(reply: &mut HeartbeatReply, extras: Option<&CardExtras>, protection: Option<u8>) {
+    if protection.is_none() {
+        reply.extra_ms = 0;
+    }
     if extras.is_none_or(|extras| reply.is_receiving && extras.is_alone.is_none()) {
         // A reply that says nothing about progress keeps such a leader from giving way.
         reply.received = None;

@@ -4,6 +4,8 @@
 use std::mem::{replace, take};
 use std::ops::Deref;
 
+use ticketing_table::table::MS;
+
 use super::candidate::Candidate;
 use super::configuration::{encode_founding, Configuration};
 use super::follower::Follower;
@@ -35,7 +37,6 @@ pub struct Raft {
     state: State,
     /// The peers from this node's last term as the leader, if that has ended.
     former_peers: Vec<Progress>,
-    started_ns: u64,
     was_elected: bool,
 }
 
@@ -59,7 +60,7 @@ impl Raft {
     ) -> Result<Self, String> {
         let node = NodeState::new(node_id, restored, entropy, now_ns, timing, windows)?;
         let state = State::Follower(Follower::default());
-        Ok(Raft { node, state, former_peers: Vec::new(), started_ns: now_ns, was_elected: false })
+        Ok(Raft { node, state, former_peers: Vec::new(), was_elected: false })
     }
 
     pub fn role(&self) -> Role {
@@ -188,6 +189,12 @@ impl Raft {
         if let State::Follower(follower) = &mut self.state {
             follower.is_receiving |= self.node.leader == Some(peer);
         }
+    }
+
+    /// Record the round trip to this node's nearest majority, or 0 if it is unknown.
+    pub fn measured(&mut self, round_trip_ns: u64) {
+        let extra_ns = (round_trip_ns / MS * MS).min(self.timing.extra_max_ns);
+        self.node.timer.extra_ns = if round_trip_ns > self.timing.slow_links_ns { extra_ns } else { 0 };
     }
 
     pub fn reconnected(&mut self, peer: u64) {
@@ -372,7 +379,9 @@ impl Raft {
     /// A leader relies on this refusal to know that no other node is elected while it is confirmed. It also holds
     /// after a start, because this node may have acknowledged a heartbeat just before it stopped.
     fn refuses_votes(&self) -> bool {
-        self.hears_leader(self.now_ns) || self.now_ns - self.started_ns < self.timing.refusal_ns
+        self.now_ns < self.promised_until_ns
+            || self.hears_leader(self.now_ns)
+            || self.as_leader().is_some_and(|leader| leader.has_promises(self, self.now_ns))
     }
 
     fn on_vote_request(&mut self, message: &Message, request: VoteRequest) {

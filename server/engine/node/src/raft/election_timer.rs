@@ -11,6 +11,8 @@ pub struct ElectionTimer {
     pub attempts: u64,
     /// How long this node's last disk write took.
     pub sync_ns: u64,
+    /// How much longer this node waits for a leader, because its links are slow.
+    pub extra_ns: u64,
     made_way_term: Option<u64>,
     timing: Timing,
     entropy: Entropy,
@@ -24,6 +26,7 @@ impl ElectionTimer {
             deadline_ns: 0,
             attempts: 0,
             sync_ns: 0,
+            extra_ns: 0,
             made_way_term: None,
             timing,
             entropy,
@@ -35,7 +38,8 @@ impl ElectionTimer {
     }
 
     pub fn restart(&mut self, now_ns: u64) {
-        self.deadline_ns = now_ns + self.timing.election_min_ns + self.draw(self.timing.election_span_ns);
+        self.deadline_ns =
+            now_ns + self.timing.election_min_ns + self.extra_ns + self.draw(self.timing.election_span_ns);
     }
 
     pub fn retry(&mut self, now_ns: u64) {

@@ -1,5 +1,7 @@
 //! The follower role, which receives entries, heartbeats and snapshots from the leader.
 
+use ticketing_table::table::MS;
+
 use super::messages::{Append, AppendReply, Body, Heartbeat, HeartbeatReply, InstallSnapshot, Message};
 use super::state::{NodeState, Role};
 
@@ -36,17 +38,24 @@ impl Follower {
     pub fn unreachable(&self, node: &mut NodeState, peer: u64) {
         if let Some(heard_ns) = node.heard_ns.filter(|_| node.leader == Some(peer)) {
             let first = node.configuration().members.iter().map(|member| member.1).find(|&member| member != peer);
+            let heard_ns = heard_ns.max(node.promised_until_ns - node.timing.refusal_ns);
             node.timer.leader_gone(heard_ns, first == Some(node.node_id));
         }
     }
 
     fn on_heartbeat(&mut self, node: &mut NodeState, sender: u64, message: &Heartbeat) {
         node.commit_to(message.commit);
+        // After a restart, only a log on its disk tells a node that it may have promised an extra.
+        let extra_ns = if node.stable_index() > 0 { node.timer.extra_ns } else { 0 };
+        if extra_ns > 0 {
+            node.promised_until_ns = node.promised_until_ns.max(node.now_ns + node.timing.refusal_ns + extra_ns);
+        }
         let reply = HeartbeatReply {
             round: message.round,
             received: (!node.is_full).then_some(self.received),
             has_given_way: node.setbacks.stay_out_ns(node.now_ns) != 0,
             is_receiving: std::mem::take(&mut self.is_receiving),
+            extra_ms: (extra_ns / MS) as u16,
         };
         node.send(sender, Body::HeartbeatReply(reply));
     }

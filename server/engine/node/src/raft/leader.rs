@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use ticketing_table::table::MS;
+
 use super::configuration::{decode_member, majority_of};
 use super::giving_way::Cause;
 use super::members::next_change;
@@ -181,9 +183,21 @@ impl Leader {
         if node.is_alone() {
             return true;
         }
-        let is_recent = now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.confirmed_for_ns;
         // Followers vote at once in a transfer, so their acknowledgements prove nothing once the target is asked.
-        !self.transfer_target.is_some_and(|transfer| transfer.is_sent) && self.rounds.confirmed > 0 && is_recent
+        !self.transfer_target.is_some_and(|transfer| transfer.is_sent)
+            && self.rounds.confirmed > 0
+            && self.is_timely(node, now_ns)
+    }
+
+    fn is_timely(&self, node: &NodeState, now_ns: u64) -> bool {
+        now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.confirmed_for_ns
+            || self.has_promises(node, now_ns)
+    }
+
+    /// Return whether a majority's heartbeat replies, with their extras, still confirm this node. Only today's voters
+    /// count, because two changes of members can be quicker than an extra.
+    pub fn has_promises(&self, node: &NodeState, now_ns: u64) -> bool {
+        now_ns < self.reached(node, u64::MAX, |peer| peer.confirms_until_ns)
     }
 
     fn on_heartbeat_reply(&mut self, node: &mut NodeState, place: usize, message: &HeartbeatReply) {
@@ -196,7 +210,11 @@ impl Leader {
         }
         peer.delivery.reported(received, now_ns);
         peer.has_given_way = message.has_given_way;
-        if now_ns - self.rounds.confirmed_sent_ns < node.timing.confirmed_for_ns {
+        if let Some(sent_ns) = self.rounds.sent_ns(message.round) {
+            let extra_ns = (u64::from(message.extra_ms) * MS).min(node.timing.extra_max_ns);
+            peer.confirms_until_ns = peer.confirms_until_ns.max(sent_ns + node.timing.confirmed_for_ns + extra_ns);
+        }
+        if self.is_timely(node, now_ns) {
             self.timely_ns = now_ns;
         }
         if now_ns - self.timely_ns >= node.timing.late_for_ns {

@@ -113,6 +113,8 @@ pub struct HeartbeatReply {
     pub received: Option<u64>,
     pub has_given_way: bool,
     pub is_receiving: bool,
+    /// How much longer than usual the sender promises to neither vote nor stand.
+    pub extra_ms: u16,
 }
 
 #[derive(Clone, Copy, Debug)]

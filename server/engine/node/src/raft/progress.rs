@@ -29,6 +29,8 @@ pub struct Progress {
     pub round: u64,
     pub heard_ns: u64,
     pub answered: bool,
+    /// Until when the peer's heartbeat replies, with their extras, confirm the leader.
+    pub confirms_until_ns: u64,
     pub snapshot: Option<Snapshot>,
     pub snapshot_ns: u64,
     pub delivery: Delivery,
@@ -52,6 +54,7 @@ impl Progress {
             round: 0,
             heard_ns: now_ns,
             answered: false,
+            confirms_until_ns: 0,
             snapshot: None,
             snapshot_ns: 0,
             delivery: Delivery::default(),

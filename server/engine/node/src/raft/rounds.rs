@@ -2,6 +2,9 @@
 
 use std::collections::VecDeque;
 
+/// How many rounds are remembered. A leader steps down if far fewer are unconfirmed.
+const KEPT: usize = 32;
+
 pub struct Rounds {
     /// The number of the latest round, and when it began. The election counts as round 0.
     pub last: u64,
@@ -10,7 +13,7 @@ pub struct Rounds {
     /// use: the replies may have sat in a socket while the leader was suspended.
     pub confirmed: u64,
     pub confirmed_sent_ns: u64,
-    sent: VecDeque<(u64, u64)>,
+    sent: VecDeque<u64>,
 }
 
 impl Rounds {
@@ -21,14 +24,19 @@ impl Rounds {
     pub fn begin(&mut self, now_ns: u64) -> u64 {
         self.last += 1;
         self.begun_ns = now_ns;
-        self.sent.push_back((self.last, now_ns));
+        self.sent.truncate(KEPT - 1);
+        self.sent.push_front(now_ns);
         self.last
     }
 
+    /// Return when a round was sent, or None if it is too old or has never begun.
+    pub fn sent_ns(&self, number: u64) -> Option<u64> {
+        self.sent.get(usize::try_from(self.last.checked_sub(number)?).ok()?).copied()
+    }
+
     pub fn confirm(&mut self, number: u64) {
-        while let Some(&round) = self.sent.front().filter(|round| round.0 <= number) {
-            (self.confirmed, self.confirmed_sent_ns) = round;
-            self.sent.pop_front();
+        if let Some(sent_ns) = self.sent_ns(number).filter(|_| number > self.confirmed) {
+            (self.confirmed, self.confirmed_sent_ns) = (number, sent_ns);
         }
     }
 }

@@ -64,6 +64,8 @@ pub struct NodeState {
     pub leader: Option<u64>,
     /// When this node last heard from a leader.
     pub heard_ns: Option<u64>,
+    /// Until this time, a leader may rely on this node to neither vote nor stand.
+    pub(super) promised_until_ns: u64,
     pub log: Log,
     pub commit: u64,
     /// The index of the last entry returned in `Effects::committed`.
@@ -105,6 +107,7 @@ impl NodeState {
             vote: restored.hard_state.vote,
             leader: None,
             heard_ns: None,
+            promised_until_ns: now_ns + timing.refusal_ns,
             log: Log::new(&base),
             commit: base.index,
             applied: base.index,
@@ -128,6 +131,11 @@ impl NodeState {
         restored.entries.into_iter().try_for_each(|entry| node.try_append(entry))?;
         node.saves.stable_index = node.log.last_index();
         node.unsaved_from = node.log.last_index().checked_add(1).ok_or("the log has used up all indexes")?;
+        // A node with a log may have promised the longest extra just before it stopped.
+        if node.log.last_index() > 0 {
+            node.promised_until_ns += timing.extra_max_ns;
+            node.timer.postpone(now_ns, timing.extra_max_ns);
+        }
         Ok(node)
     }
 
@@ -173,7 +181,8 @@ impl NodeState {
             return false;
         }
         let is_fit = self.may_campaign() && !self.sync_hangs() && !self.is_saving_vote();
-        self.timer.expire(self.now_ns, is_fit && !self.setbacks.stays_out(self.heard_ns, self.now_ns))
+        let stays_out = self.setbacks.stays_out(self.heard_ns, self.now_ns) || self.now_ns < self.promised_until_ns;
+        self.timer.expire(self.now_ns, is_fit && !stays_out)
     }
 
     pub fn sync_hangs(&self) -> bool {

@@ -14,6 +14,10 @@ pub struct Timing {
     /// answer clients after another node has been elected.
     pub refusal_ns: u64,
     pub confirmed_for_ns: u64,
+    /// A node's round trip to a majority is its *extra* if it takes longer than this, up to `extra_max_ns`. See
+    /// "Followers wait longer while all links are slow" in docs/internals/reasons.md.
+    pub slow_links_ns: u64,
+    pub extra_max_ns: u64,
     pub step_down_ns: u64,
     pub sync_hangs_ns: u64,
     pub sync_lag_factor: u64,
@@ -44,6 +48,8 @@ impl Default for Timing {
             retry_span_ns: 100 * MS,
             refusal_ns: 400 * MS,
             confirmed_for_ns: 350 * MS,
+            slow_links_ns: 250 * MS,
+            extra_max_ns: 400 * MS,
             step_down_ns: 800 * MS,
             sync_hangs_ns: 800 * MS,
             sync_lag_factor: 4,

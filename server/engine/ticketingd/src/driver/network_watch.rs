@@ -29,8 +29,10 @@ fn round_trip_max_ns(timing: &Timing) -> u64 {
 
 fn limit(timing: &Timing) -> String {
     format!(
-        "for a leader to grant anything, it must stay below {} ms; put a majority of the nodes closer together",
-        round_trip_max_ns(timing) / MS
+        "for a leader to grant anything, it must stay below {} ms, or {} ms if all links are slow; put a majority of \
+         the nodes closer together",
+        round_trip_max_ns(timing) / MS,
+        (round_trip_max_ns(timing) + timing.extra_max_ns) / MS
     )
 }
 
@@ -38,8 +40,12 @@ fn limit(timing: &Timing) -> String {
 pub fn too_far(peers: &Peers, raft: &Raft) -> Option<String> {
     let timing = &raft.timing;
     let who = match leader_slot(raft) {
-        None if peers.to_majority_ns(peers.slot()) > round_trip_max_ns(timing) => "this node",
-        Some(slot) if !raft.is_leader() && peers.to_majority_ns(slot) >= timing.confirmed_for_ns => "the leader",
+        None if peers.to_majority_ns(peers.slot()) > round_trip_max_ns(timing) + timing.extra_max_ns => "this node",
+        Some(slot)
+            if !raft.is_leader() && peers.to_majority_ns(slot) >= timing.confirmed_for_ns + raft.timer.extra_ns =>
+        {
+            "the leader"
+        }
         _ => return None,
     };
     Some(format!("the round trip between {who} and a majority is too long: {}", limit(timing)))
@@ -61,6 +67,7 @@ pub struct Findings {
     /// When this node last gave way, and why.
     setback: Option<(u64, Cause)>,
     timing: Timing,
+    extra_ns: u64,
 }
 
 impl Findings {
@@ -71,6 +78,7 @@ impl Findings {
             cut_off: raft.cut_off().into_iter().filter_map(|node| raft.configuration().slot_of(node)).collect(),
             setback: raft.setbacks.last,
             timing: raft.timing,
+            extra_ns: raft.timer.extra_ns,
         }
     }
 }
@@ -102,7 +110,11 @@ impl NetworkWatch {
             }
         }
         for (slot, delay_ns) in found.round_trips_ns {
-            let trouble = if delay_ns > round_trip_max_ns(&found.timing) { Trouble::TooSlow } else { Trouble::Slow };
+            let trouble = if delay_ns > round_trip_max_ns(&found.timing) + found.extra_ns {
+                Trouble::TooSlow
+            } else {
+                Trouble::Slow
+            };
             if delay_ns >= SLOW_PEER_NS && self.is_due(trouble, slot, now) {
                 let ms = delay_ns / MS;
                 let text = format!("the round trip to slot {slot} takes {ms} ms; {}", limit(&found.timing));
@@ -145,7 +157,7 @@ mod tests {
         let (mut watch, mut all) = (NetworkWatch::default(), Vec::new());
         for second in 0..70 {
             let (clocks, round_trips_ns, cut_off, setback, timing) = Default::default();
-            let mut found = Findings { clocks, round_trips_ns, cut_off, setback, timing };
+            let mut found = Findings { clocks, round_trips_ns, cut_off, setback, timing, extra_ns: 0 };
             change(second, &mut found);
             watch.check(found, &mut log, second * SECOND);
             all.extend(written.try_iter().map(|line| (second, line.split_once(" warning ").unwrap().1.into())));
@@ -174,7 +186,7 @@ mod tests {
             found.cut_off = Vec::from_iter((second >= 5).then_some(2));
         });
         let slow = "peer_slow slot=1 round_trip_ms=150: the round trip to slot 1 takes 150 ms; for a leader to grant \
-                    anything, it must stay below 300 ms;";
+                    anything, it must stay below 300 ms, or 700 ms";
         let cut_off = "entries_not_received slot=2: slot 2 answers heartbeats, but receives no log entries; small";
         expect(
             &found,

@@ -47,7 +47,7 @@ fn assert_fields(id: &str, shown: &str, vector: &str, names: &str) {
 #[test]
 fn messages() {
     let names = "term prev_index prev_term commit round stamp accepted index hint_index hint_term received \
-        has_given_way is_receiving pre last_index last_term transfer campaign granted slots";
+        has_given_way is_receiving extra_ms pre last_index last_term transfer campaign granted slots";
     let mut others = Vec::new();
     for (id, wire, line) in named("frame/") {
         let (kind, body) = &split(&wire)[0];

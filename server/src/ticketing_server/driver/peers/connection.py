@@ -311,7 +311,7 @@ class Pair:
     def send(self, message: frames.PeerMessage) -> None:
         """Send a message, or close both connections if too much data is still unsent."""
         if isinstance(message, HeartbeatReply):
-            message = readable_reply(message, self.hello.extras)
+            message = readable_reply(message, self.hello.extras, self.control.hello.protection)
         self._write(BULK if isinstance(message, Append) else CONTROL, frames.encode(message))
 
     def _write(self, number: int, data: bytes) -> None:

@@ -94,7 +94,7 @@ impl Pair {
             Outgoing::Raft(append @ Message { body: Body::Append(_), .. }) => self.outbox.add(append),
             Outgoing::Raft(mut message) => {
                 if let Body::HeartbeatReply(reply) = &mut message.body {
-                    make_readable(reply, self.card.hello.extras.as_ref());
+                    make_readable(reply, self.card.hello.extras.as_ref(), self.card.protection);
                 }
                 self.channels[CONTROL].queue(|out| frames::encode(out, &message));
             }
