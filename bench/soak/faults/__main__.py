@@ -126,9 +126,10 @@ class Soak:
         first, second = self._draw.sample(followers, 2)
         victims = {first if target == FOLLOWER else leader: fault}
         if len(followers) >= 4 and self._draw.random() < 0.5:
-            victims[second] = self._draw.choice(
-                [each for each in FAULTS if each not in (REPLACED, SLOW_LINKS)]
-            )
+            # On slow links, no relay is ready in time, so the clients must reach every node.
+            left_out = STAYS_UP if fault == SLOW_LINKS else (SLOW_LINKS,)
+            others = [each for each in FAULTS if each not in (REPLACED, *left_out)]
+            victims[second] = self._draw.choice(others)
         return victims
 
     async def _grants(self) -> None:
