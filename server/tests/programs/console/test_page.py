@@ -437,3 +437,42 @@ def test_a_follower_links_to_the_console_of_the_leader(browser: Any) -> None:
             return bool(found == [f"{cluster.nodes[leader].http_url}/#/keys"])
 
         eventually(is_linked, "the follower links to the leader")
+
+
+@pytest.mark.parametrize(
+    ("origin", "link"),
+    [
+        ("http://127.0.0.1:5228", None),
+        ("http://localhost:8000", None),
+        ("https://a.example:8443", "https://127.0.0.1:8443/"),
+        ("http://a.example:5228", "http://b.example:5228/"),
+    ],
+)
+def test_a_follower_never_links_out_of_a_tunnel_or_tls(
+    browser: Any, origin: str, link: str | None
+) -> None:
+    """The browser sends no request to `origin`: the test answers in its place."""
+    with running_cluster(**CONSOLE) as cluster:
+        leader = cluster.leading()
+        follower = next(node for node in cluster.nodes if node is not leader)
+
+        def answer(route: Any) -> None:
+            response = route.fetch(url=route.request.url.replace(origin, follower.http_url))
+            if "/console/overview" not in route.request.url:
+                return route.fulfill(response=response)
+            overview = response.json()
+            node = overview["node"]
+            node["leader_slot"] = (node["slot"] + 1) % 3
+            node["leader_console"] = "http://b.example:5228/"
+            return route.fulfill(response=response, json=overview)
+
+        opened = Opened(browser, origin)
+        opened.context.route("**/*", answer)
+        try:
+            notices = opened.show("keys").locator("#notices")
+            sync_api.expect(notices).to_contain_text("This node follows")
+            assert notices.locator("a").all_inner_texts() == ([link] if link else [])
+            assert link or "open a tunnel to port 5228 of b.example" in notices.inner_text()
+        finally:
+            opened.context.unroute_all(behavior="ignoreErrors")
+            opened.context.close()

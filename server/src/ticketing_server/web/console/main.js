@@ -130,8 +130,14 @@ function partial({ leader_slot: leader, leader_console: announced, members }) {
   const text = `This node follows node ${leader}. Only the leader knows the names and connections of clients, and can end tickets.`;
   if (!announced) return `${text} It has announced no console.`;
   const link = (url) => h("a", { href: url + location.hash }, url);
-  if (!LOOPBACK.test(new URL(announced).hostname)) return [`${text} Its console is at `, link(announced), "."];
-  if (LOOPBACK.test(location.hostname)) return [`${text} On its own machine, its console is at `, link(announced), "."];
+  const { hostname, port } = new URL(announced);
+  const isRemote = !LOOPBACK.test(hostname);
+  if (LOOPBACK.test(location.hostname)) {
+    if (!isRemote) return [`${text} On its own machine, its console is at `, link(announced), "."];
+    // This page probably came through a tunnel. A link would lead out of it, and the token would travel in clear.
+    return `${text} To see its console, open a tunnel to port ${port || 80} of ${hostname}.`;
+  }
+  if (isRemote && location.protocol === "http:") return [`${text} Its console is at `, link(announced), "."];
   // This page came through a proxy, and the leader's machine probably has one on the same port.
   const { address } = members.find((member) => member.slot === leader);
   const host = address.slice(0, address.lastIndexOf(":"));
