@@ -24,7 +24,7 @@ from typing import NoReturn
 from ticketing_server import __version__, banner, certificates
 from ticketing_server.driver import process as service
 from ticketing_server.driver.event_loop import loop_factory
-from ticketing_server.driver.log import EventLog, LineWriter
+from ticketing_server.driver.log import EventLog, LineWriter, logs_to_journal, with_priority
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK
 from ticketing_server.serve import BindError, DiskError, Service
 from ticketing_server.settings import hints, memory, memory_caps
@@ -32,7 +32,7 @@ from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.load import SECRET_ENV, Given, SettingsError, gather, load
 from ticketing_server.settings.secrets import new_secret
 from ticketing_server.settings.table import BY_NAME, SETTINGS, Settings
-from ticketing_server.settings.tls import TlsError
+from ticketing_server.settings.tls import TlsError, check_for_reload
 from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import UnusableDirectory
 
@@ -71,16 +71,23 @@ def main(argv: Sequence[str] | None = None) -> int:
     if arguments.print_settings:
         print(_settings_text(given, settings), end="")
         return 0
+    if arguments.check_files:
+        return _check_files(settings)
     if settings.memory is not None and memory_caps.of_process():
         service.save_address_space()
     try:
         writer = LineWriter()
     except RuntimeError as error:
         return _refuse(error)
-    log = EventLog(writer.write, style=settings.log_format, level=settings.log_level)
+    log = EventLog(
+        writer.write,
+        style=settings.log_format,
+        level=settings.log_level,
+        is_journal=logs_to_journal(),
+    )
     code, text = service.blame_shortage(*_serve(given, settings, make_loop, log, arguments.check))
     if text:
-        writer.write(f"ticketing-server: {text}\n")
+        writer.write(with_priority("error", f"ticketing-server: {text}\n"))
     if not writer.close():
         # Nobody reads the log, and a normal exit would wait until it can flush standard error.
         os._exit(code)
@@ -112,6 +119,18 @@ def _serve(
         # Closing the loop's pool of threads takes another thread, which the system may refuse.
         with suppress(RuntimeError):
             runner.close()
+
+
+def _check_files(settings: Settings) -> int:
+    """Load the TLS files. Loading the settings has read all other files."""
+    of_peers = settings.cluster.tls if settings.cluster is not None else None
+    try:
+        for files in filter(None, (settings.tls, settings.admin_tls, of_peers)):
+            check_for_reload(files)
+    except TlsError as error:
+        return _refuse(error)
+    print("ticketing-server accepts its settings and files")
+    return 0
 
 
 def _print_secret() -> int:
@@ -159,7 +178,7 @@ def _refuse(error: Exception) -> int:
 
 
 def _say(text: str) -> None:
-    print(text, file=sys.stderr)
+    print(with_priority("error", text), file=sys.stderr)
 
 
 def _other_port(given: Given, settings: Settings, error: BindError) -> str:
@@ -211,6 +230,12 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--version", action="version", version=__version__)
     parser.add_argument(
         "--check", action="store_true", help="test whether the server would start, then exit"
+    )
+    parser.add_argument(
+        "--check-files",
+        action="store_true",
+        help="test only the settings, secrets and certificates, then exit; works beside a running"
+        " server",
     )
     parser.add_argument(
         "--print-settings",

@@ -25,6 +25,12 @@ impl Level {
     pub fn name(self) -> &'static str {
         ["debug", "info", "warning", "error"][self as usize]
     }
+
+    /// Put this level's priority before each line. systemd's journal reads it, and removes it from the text.
+    pub fn for_journal(self, text: &str) -> String {
+        let priority = ["<7>", "<6>", "<4>", "<3>"][self as usize];
+        text.split_inclusive('\n').flat_map(|line| [priority, line]).collect()
+    }
 }
 
 #[derive(Clone)]
@@ -104,6 +110,8 @@ pub struct Log {
     clock: fn() -> SystemTime,
     is_json: bool,
     level: Level,
+    /// Whether the lines go to systemd's journal.
+    pub is_journal: bool,
     /// For each event, its rate limit and the number of lines suppressed since the last one.
     allowances: HashMap<&'static str, (Bucket, u64)>,
 }
@@ -111,7 +119,7 @@ pub struct Log {
 impl Log {
     /// `write` gets each line, with its line ending. It must not block.
     pub fn new(write: impl FnMut(String) + 'static, clock: fn() -> SystemTime, is_json: bool, level: Level) -> Self {
-        Log { write: Box::new(write), clock, is_json, level, allowances: HashMap::new() }
+        Log { write: Box::new(write), clock, is_json, level, is_journal: false, allowances: HashMap::new() }
     }
 
     /// Return a log that discards its lines.
@@ -150,18 +158,18 @@ impl Log {
         if level < self.level {
             return;
         }
-        let (time, level) = (humantime::format_rfc3339_millis((self.clock)()), level.name());
+        let (time, name) = (humantime::format_rfc3339_millis((self.clock)()), level.name());
         let show = if self.is_json { json_word } else { defused };
         let text = text.split_whitespace().map(|word| show(word.as_bytes())).collect::<Vec<_>>().join(" ");
         let line = if self.is_json {
-            let start = Object::new().with("time", time.to_string()).with("level", level).with("event", event);
+            let start = Object::new().with("time", time.to_string()).with("level", name).with("event", event);
             format!("{}\n", &*start.with_all(fields).with_all((!text.is_empty()).then_some(("text", text))))
         } else {
             let pairs = fields.iter().map(|(name, value)| format!(" {name}={}", value.as_text()));
             let pairs = pairs.chain((!text.is_empty()).then(|| format!(": {text}")));
-            format!("{time} {level} {event}{}\n", pairs.collect::<Vec<_>>().concat())
+            format!("{time} {name} {event}{}\n", pairs.collect::<Vec<_>>().concat())
         };
-        self.raw(line);
+        self.raw(if self.is_journal { level.for_journal(&line) } else { line });
     }
 
     pub fn raw(&mut self, text: String) {

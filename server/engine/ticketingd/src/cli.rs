@@ -27,7 +27,7 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long admin calls may go on after the last client has left.
 const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 const USAGE: &str = "\
-usage: ticketingd [--SETTING VALUE ...] [--check | --print-settings]
+usage: ticketingd [--SETTING VALUE ...] [--check | --check-files | --print-settings]
        ticketingd admin COMMAND ...
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
@@ -37,6 +37,7 @@ of a cluster. With --http-host localhost, it serves the console. For gRPC or cli
 version 3, use ticketing-server.
 
   --check           test whether the server would start, then exit
+  --check-files     test only the settings, secrets and certificates, then exit; works beside a running server
   --print-settings  print every setting, its value and where the value comes from, then exit
   admin             inspect, back up or recover a server; see ticketingd admin --help
   secret            create and print a random secret
@@ -53,11 +54,13 @@ Exit codes: 0 graceful shutdown, 1 bug, 2 wrong settings, 3 can't listen, 4 unus
 enum Action {
     Serve,
     Check,
+    CheckFiles,
     PrintSettings,
     Health,
 }
 
 pub fn main() -> ExitCode {
+    system::use_built_in_resolver();
     if std::env::args_os().nth(1).is_some_and(|word| word == "admin") {
         return tool::main();
     }
@@ -83,6 +86,7 @@ fn run() -> Result<(), Failure> {
             Arg::Long("help") | Arg::Short('h') => return print(&help()),
             Arg::Long("version") => return print(VERSION),
             Arg::Long("check") => action = Action::Check,
+            Arg::Long("check-files") => action = Action::CheckFiles,
             Arg::Long("print-settings") => action = Action::PrintSettings,
             Arg::Long(name) => given.add_flag(Given::setting_of_flag(name)?, &words.value()?.string()?)?,
             Arg::Value(word) if word == "health" => action = Action::Health,
@@ -111,8 +115,12 @@ fn start(given: &Given, action: Action) -> Result<(), Failure> {
     if action == Action::PrintSettings {
         return print(&settings_text(given, &settings));
     }
+    if action == Action::CheckFiles {
+        return check_files(&settings);
+    }
     memory::use_one_heap();
     let mut log = Log::new(threads::start_log()?, SystemTime::now, settings.logs_json, settings.log_level);
+    log.is_journal = system::logs_to_journal();
     for warning in
         settings.warnings(given, memory::allowed()).into_iter().chain(system::raise_file_limit(&settings.limits))
     {
@@ -142,6 +150,15 @@ fn check(settings: &Settings, mut log: Log) -> Result<(), Failure> {
     }
     log_tls_warnings(&mut Server::in_memory(settings, log)?, settings);
     print("ticketingd would start")
+}
+
+/// Load the TLS files by the rules of a reload, which are stricter than a start's. `settings` has read all other files.
+fn check_files(settings: &Settings) -> Result<(), Failure> {
+    let of_peers = settings.cluster.iter().flat_map(|cluster| &cluster.tls);
+    for files in settings.tls.iter().chain(&settings.admin.tls).chain(of_peers) {
+        files.reload(&files.read()?, &mut Vec::new())?;
+    }
+    print("ticketingd accepts its settings and files")
 }
 
 fn log_tls_warnings(server: &mut Server<impl Core>, settings: &Settings) {

@@ -4,7 +4,7 @@
 //! `admin`, `console`, `http` and `metrics` do no I/O. They see the server as a `backend::Backend`, and
 //! `driver` connects everything to sockets and files. `tools/daemon_layers.py` lists which module may import which.
 
-// The only exceptions are three calls into the C library, in `driver/memory.rs`.
+// The only exceptions are four calls into the C library, in `driver/memory.rs` and `driver/system.rs`.
 #![deny(unsafe_code)]
 
 pub mod admin;

@@ -7,6 +7,7 @@ If the thread's queue is full, new lines are dropped and counted.
 from __future__ import annotations
 
 import json
+import os
 import queue
 import re
 import sys
@@ -17,6 +18,7 @@ from datetime import UTC, datetime
 from typing import TextIO
 
 LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40}
+_PRIORITIES = {"debug": "<7>", "info": "<6>", "warning": "<4>", "error": "<3>"}
 BURST_LINES = 20
 LINES_PER_S = 2.0
 _QUEUE_LINES_MAX = 10_000
@@ -93,10 +95,12 @@ class EventLog:
         style: str = "text",
         level: str = "info",
         wall_clock: Callable[[], datetime] = lambda: datetime.now(UTC),
+        is_journal: bool = False,
     ) -> None:
         """`write` is called with each line, including its line ending. `style` is `text` or
         `json`."""
         self._write = write
+        self._is_journal = is_journal
         self._json = style == "json"
         self._level = LEVELS[level]
         self._wall_clock = wall_clock
@@ -153,14 +157,32 @@ class EventLog:
             record |= {name: _json_value(value) for name, value in fields.items()}
             if text:
                 record["text"] = text
-            self._write(json.dumps(record) + "\n")
-            return
-        pairs = "".join(f" {name}={_quoted(_text_value(value))}" for name, value in fields.items())
-        self._write(f"{when} {level} {event}{pairs}{': ' + text if text else ''}\n")
+            line = json.dumps(record) + "\n"
+        else:
+            pairs = (f" {name}={_quoted(_text_value(value))}" for name, value in fields.items())
+            line = f"{when} {level} {event}{''.join(pairs)}{': ' + text if text else ''}\n"
+        self._write(_PRIORITIES[level] + line if self._is_journal else line)
 
     def raw(self, text: str) -> None:
         """Write text verbatim, for example the startup banner."""
         self._write(text)
+
+
+def logs_to_journal() -> bool:
+    """Return whether standard error is systemd's journal.
+
+    The variable alone may be inherited by a process whose output is redirected.
+    """
+    try:
+        own = os.fstat(2)
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{own.st_dev}:{own.st_ino}"
+
+
+def with_priority(level: str, text: str) -> str:
+    """Return text for standard error. The journal reads each line's priority, and removes it."""
+    return re.sub(r"(?m)^(?!\Z)", _PRIORITIES[level], text) if logs_to_journal() else text
 
 
 def _cut(shown: str) -> str:
@@ -219,7 +241,7 @@ class LineWriter:
         reported = 0
         while (line := self._lines.get()) is not None:
             if self.dropped != reported:
-                line += f"log lines dropped so far: {self.dropped}\n"
+                line += with_priority("warning", f"log lines dropped so far: {self.dropped}\n")
                 reported = self.dropped
             try:
                 self._stream.write(line)

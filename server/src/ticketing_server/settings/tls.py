@@ -69,6 +69,12 @@ class TlsReloader:
         return tuple(_identity(path) for path in self.files.paths())
 
 
+def check_for_reload(files: TlsFiles) -> None:
+    """Raise TlsError if a server with a working certificate would refuse to load these files."""
+    if problems := [*_load(files).unfit.values()]:
+        raise TlsError(problems[0])
+
+
 def _identity(path: Path) -> tuple[int, int, int] | None:
     try:
         found = path.stat()

@@ -20,6 +20,21 @@ pub fn lower_priority_of_thread() {
     let _ = rustix::process::nice(10);
 }
 
+/// Keep a static program from loading the name services in `/etc/nsswitch.conf`, such as `myhostname`. They are made
+/// for the machine's own version of glibc, and can crash a program that contains another.
+pub fn use_built_in_resolver() {
+    #[cfg(all(target_env = "gnu", target_os = "linux", target_feature = "crt-static"))]
+    #[allow(unsafe_code)]
+    // SAFETY: this is the signature in glibc's `nss.h`, and both strings are constants.
+    unsafe {
+        use std::ffi::{c_char, c_int};
+        unsafe extern "C" {
+            fn __nss_configure_lookup(database: *const c_char, services: *const c_char) -> c_int;
+        }
+        __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
+    }
+}
+
 #[cfg(unix)]
 mod platform {
     use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -96,6 +111,12 @@ mod platform {
         all.into_iter().filter_map(|(name, about, value)| Some((name, about, value?))).collect()
     }
 
+    /// Whether standard error is systemd's journal. The variable alone may be inherited by a redirected process.
+    pub fn logs_to_journal() -> bool {
+        let (named, own) = (std::env::var("JOURNAL_STREAM"), rustix::fs::fstat(std::io::stderr()));
+        named.is_ok_and(|named| own.is_ok_and(|own| named == format!("{}:{}", own.st_dev, own.st_ino)))
+    }
+
     /// Send a state such as `READY=1` to systemd. The server keeps working if that fails.
     pub fn notify(state: &str) {
         let Ok(name) = std::env::var("NOTIFY_SOCKET") else { return };
@@ -134,6 +155,10 @@ mod platform {
 
     pub fn usage() -> Vec<(&'static str, &'static str, f64)> {
         Vec::new()
+    }
+
+    pub fn logs_to_journal() -> bool {
+        false
     }
 
     pub fn notify(_: &str) {}

@@ -11,8 +11,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use mio::Waker;
+use ticketing_node::log::Level;
 
-use super::system::clock_ns;
+use super::system::{clock_ns, logs_to_journal};
 use super::watch::{Update, Watcher};
 use crate::failure::NoThread;
 
@@ -85,7 +86,7 @@ pub fn start_log() -> io::Result<impl FnMut(String)> {
         for (mut line, _done) in queued {
             if dropped.load(Relaxed) != reported {
                 reported = dropped.load(Relaxed);
-                line += &format!("log lines dropped so far: {reported}\n");
+                line += &with_priority(Level::Warning, format!("log lines dropped so far: {reported}\n"));
             }
             if io::stderr().write_all(line.as_bytes()).is_err() {
                 dropped.fetch_add(1, Relaxed);
@@ -100,9 +101,18 @@ pub fn start_log() -> io::Result<impl FnMut(String)> {
     })
 }
 
-/// Write the queued lines and then `text` to standard error, before the process exits. If nobody reads them,
-/// give up after a moment.
+fn with_priority(level: Level, text: String) -> String {
+    if logs_to_journal() {
+        level.for_journal(&text)
+    } else {
+        text
+    }
+}
+
+/// Write the queued lines and then the error `text` to standard error, before the process exits. If nobody reads
+/// them, give up after a moment.
 pub fn end_log(text: String) {
+    let text = with_priority(Level::Error, text);
     let Some(lines) = LOG.get() else {
         _ = io::stderr().write_all(text.as_bytes());
         return;
