@@ -81,6 +81,9 @@ def main() -> None:
         sys.exit("\n".join(faults))
     with ServerProcess() as server:
         for way in recipe.install:
+            if way == "deb" and not any(recipe.out.glob("*.deb")):
+                print(f"{recipe.name}: this system builds no Debian package")
+                continue
             take_a_lock(recipe, way, server.url)
 
 

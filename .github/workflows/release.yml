@@ -65,6 +65,10 @@ jobs:
             ./nox -s release -- build "$name"
             ./nox -s release -- try "$name"
           done
+      - if: runner.os == 'Linux'
+        run: |
+          sudo apt-get install -y ./packages/ticketingd/ticketingd_*.deb
+          systemd-analyze verify ticketing.service ticketing-backup.timer
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.os }}

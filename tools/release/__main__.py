@@ -51,6 +51,8 @@ def main() -> None:
         RECIPES[options.name].make()
     elif options.step == "try":
         RECIPES[options.name].try_built(SERVERS[options.name])
+        if any(RECIPES[options.name].out.glob("*.deb")):
+            RECIPES[options.name].try_built("deb")
     else:
         RECIPES[options.name].upload(dry_run=options.dry_run)
 
