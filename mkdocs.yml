@@ -76,6 +76,7 @@ nav:
   - Home: README.md
   - Start:
       - docs/install.md
+      - docs/platforms.md
       - docs/how-it-works.md
       - docs/comparison.md
   - Use:

@@ -1,7 +1,6 @@
 # docker build -f deploy/Dockerfile -t ticketing-server:0.3.0 server
 #
 # You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volume.
-# This image has never been built: the tests run its commands without a container engine.
 FROM rust:1.95-slim-trixie AS rust
 
 # Unlike the slim image, this one has the linker that Rust needs.

@@ -7,10 +7,29 @@
 #   docker compose --env-file .env.cluster --file compose.cluster.yaml up --build --detach --wait
 #
 # To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/move.md first.
-# Neither image has ever been built: the tests run the servers with these settings, but without Docker.
 #
 # Clients connect to ticketing://127.0.0.1:5225,127.0.0.1:5235,127.0.0.1:5245. Nodes redirect clients to the addresses after each "/"
 # in TICKETING_CLUSTER. If your clients run in other containers, change these addresses to node0:5225, node1:5225 and node2:5225.
+#
+# To take a backup of ticketingd:
+#
+#   compose() { docker compose --env-file .env.cluster --file compose.cluster.yaml "$@"; }
+#   (umask 077; compose exec -T node0 ticketingd admin snapshot - > backup.snap)
+#
+# To recover or restore, set GRACE and TOKEN as docs/operate/backup.md says. Stop all nodes, and define a function for a node's volume:
+#
+#   compose stop
+#   on_volume() { compose run --rm -T "$1" admin "${@:2}" --data-dir /var/lib/ticketing/data; }
+#
+# To recover from a lost majority, run "on_volume NODE recover" for each survivor, and choose one as that page says. Here it is node1:
+#
+#   for node in node0 node2; do on_volume $node set-aside --yes; done
+#   on_volume node1 recover --restart-grace "$GRACE" --tokens-above "$TOKEN" --yes && compose up --detach --wait
+#
+# To restore backup.snap instead:
+#
+#   for node in node0 node1 node2; do on_volume $node set-aside --yes; done
+#   on_volume node0 restore --snapshot - --restart-grace "$GRACE" --tokens-above "$TOKEN" < backup.snap && compose up --detach --wait
 name: ticketing-cluster
 
 x-node: &node
@@ -32,6 +51,8 @@ x-environment: &environment
   TICKETING_CLUSTER: node0:5227/127.0.0.1:5225,node1:5227/127.0.0.1:5235,node2:5227/127.0.0.1:5245
   TICKETING_PEER_LISTEN: 0.0.0.0:5227
   TICKETING_DATA_DIR: /var/lib/ticketing/data
+  # The admin port of ticketingd is inside its container, and isn't published.
+  TICKETING_ADMIN_LISTEN: ${TICKETING_PROGRAM:+127.0.0.1:5229}
   # How long the cluster grants nothing if all volumes are new. Set your longest lease in .env.cluster, in case they are ever lost.
   TICKETING_RESTART_GRACE: ${TICKETING_RESTART_GRACE:-0}
   TICKETING_MAX_MEMORY: ${TICKETING_MAX_MEMORY:-1GiB}

@@ -5,7 +5,17 @@
 #   docker compose up --detach --wait
 #
 # To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/move.md first.
-# Neither image has ever been built: the tests run the servers with these settings, but without Docker.
+#
+# To take a backup of ticketingd:
+#
+#   (umask 077; docker compose exec -T ticketing ticketingd admin snapshot - > backup.snap)
+#
+# To restore it, set GRACE and TOKEN as docs/operate/backup.md says. The server starts only if the restore has succeeded.
+#
+#   docker compose stop
+#   docker compose run --rm -T ticketing admin set-aside --data-dir /var/lib/ticketing/data --yes
+#   docker compose run --rm -T ticketing admin restore --snapshot - --data-dir /var/lib/ticketing/data \
+#       --restart-grace "$GRACE" --tokens-above "$TOKEN" < backup.snap && docker compose up --detach --wait
 name: ticketing
 
 services:
@@ -19,6 +29,8 @@ services:
     environment:
       TICKETING_SECRET: ${TICKETING_SECRET:?is missing from .env}
       TICKETING_DATA_DIR: /var/lib/ticketing/data
+      # The admin port of ticketingd is inside its container, and isn't published.
+      TICKETING_ADMIN_LISTEN: ${TICKETING_PROGRAM:+127.0.0.1:5229}
       # How long the server grants nothing if its volume is new. Set your longest lease in .env, in case the volume is ever lost.
       TICKETING_RESTART_GRACE: ${TICKETING_RESTART_GRACE:-0}
       TICKETING_MAX_MEMORY: ${TICKETING_MAX_MEMORY:-1GiB}

@@ -11,8 +11,7 @@
 #       --from-literal=clients="$(ticketingd secret)" --from-literal=nodes="$(ticketingd secret)"
 #   kubectl apply --filename deploy/kubernetes.yaml
 #
-# For ticketing-server, build deploy/Dockerfile instead. Neither image has ever been built: the tests run the servers with these settings,
-# but without Kubernetes.
+# For ticketing-server, build deploy/Dockerfile instead. docs/platforms.md says what has been tested.
 #
 # cert-manager can also create the secret ticketing-tls. Clients need certs/ca.pem, the secret "clients", and the URL
 # ticketings://ticketing.ticketing.svc:5225.

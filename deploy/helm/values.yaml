@@ -7,7 +7,7 @@
 #       --set resources.limits.memory=1Gi --set restartGrace=30s
 #
 # The command prints what clients need to connect. docs/kubernetes.md explains upgrades, recovery and access from outside.
-# Neither image has ever been built: the tests render the chart and run the servers with its settings, but without Kubernetes.
+# docs/platforms.md says what has been tested.
 
 # How many nodes the cluster has: 3 or 5. You can't change this later.
 nodes: 3

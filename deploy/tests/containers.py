@@ -2,8 +2,8 @@
 
 Each container or host gets its own loopback address, so it can use the port numbers from the file.
 Container names, published ports and directories are replaced with their local equivalents.
-Everything else is used exactly as written. No image is built: its variables and its commands come
-from the Dockerfile, and its program from this machine.
+Everything else is used exactly as written. An image's variables and commands come from its
+Dockerfile, and its program from this machine. `deploy/machines` runs the real images.
 """
 
 from __future__ import annotations

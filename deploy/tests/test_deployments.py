@@ -58,6 +58,7 @@ def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -
     text = re.sub(
         r"\$\{(\w+):-([^}]*)\}\n", lambda found: f"'{chosen.get(found[1], found[2])}'\n", text
     )
+    text = re.sub(r"\$\{\w+:\+([^}]*)\}\n", r"\1\n" if image == DAEMON else "''\n", text)
     services = yaml.safe_load(text)["services"]
     addresses = dict(zip(services, loopback_addresses(len(services)), strict=True))
     published = {}
@@ -71,13 +72,17 @@ def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -
         assert volume.partition(":")[2] == WRITABLE
         assert given["read_only"] is True
         (tmp_path / service).mkdir(exist_ok=True)
+        own = {
+            f"{WRITABLE}/data": str(tmp_path / service / "data"),
+            "127.0.0.1:5229": f"{addresses[service]}:5229",
+        }
         found.append(
             Container(
                 service,
                 addresses[service],
                 image_command(image),
                 image_environment(image) | given["environment"],
-                {**published, **addresses, f"{WRITABLE}/data": str(tmp_path / service / "data")},
+                {**published, **addresses, **own},
                 tmp_path / f"{service}.log",
             )
         )
@@ -99,7 +104,8 @@ def test_the_image_of_ticketingd_has_the_same_folder_but_defaults_to_memory() ->
     for name in ("USER", "VOLUME", "EXPOSE"):
         assert image[name] == reference[name]
     assert f"--from=build --chown={image['USER'][0]} /empty {WRITABLE}" in image["COPY"]
-    assert set(image_environment(DAEMON)) == {"TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
+    assert set(image_environment(DAEMON)) == {"PATH", "TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
+    assert "/" in image_environment(DAEMON)["PATH"].split(":")
 
 
 @pytest.mark.parametrize("chosen", ["", f"TICKETING_PROGRAM={DAEMON}"])
@@ -119,6 +125,7 @@ def test_compose_builds_the_chosen_server_and_keeps_the_data_directory(
         assert each.get("image") in (None, f"{image}:{__version__}")
         data = each["environment"]["TICKETING_DATA_DIR"]
         assert data == image_environment()["TICKETING_DATA_DIR"]
+        assert each["environment"]["TICKETING_ADMIN_LISTEN"] == ("127.0.0.1:5229" if chosen else "")
 
 
 def test_hadolint_accepts_the_dockerfile() -> None:
@@ -180,7 +187,8 @@ def test_secrets_and_keys_stay_private_and_out_of_git(tmp_path: Path) -> None:
     files = set()
     for path in DEPLOY.glob("compose*.yaml"):
         text = path.read_text()
-        commands = [line[4:] for line in text.splitlines() if line.startswith("#   ")]
+        first_steps = text.partition("# To run ticketing-server")[0].splitlines()
+        commands = [line[4:] for line in first_steps if line.startswith("#   ")]
         create = "\n".join(line for line in commands if not line.startswith("docker "))
         subprocess.run(["bash", "-eu", "-c", f"umask 022\n{create}"], cwd=folder, check=True)
         (new,) = set(folder.iterdir()) - files

@@ -25,13 +25,14 @@ def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
     secret = "0123456789abcdef" * 4
     given = {name: value or secret for name, value in re.findall(r"--env (\w+)=?(\S*)", command)}
     assert given["TICKETING_RESTART_GRACE"] == "30s"
+    assert "--restart unless-stopped" in command
     (address,) = loopback_addresses(1)
     container = Container(
         "ticketing",
         address,
         image_command(DAEMON),
         image_environment(DAEMON) | given | {"TICKETING_RESTART_GRACE": "1s"},
-        {volume: str(tmp_path)},
+        {volume: str(tmp_path), "127.0.0.1": address},
         tmp_path / "log",
     )
     port = re.findall(r"--publish \S+:(\d+)", command)[0]

@@ -105,13 +105,13 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
     blocks = form.fill(**({} if mode == "memory" else {"data": f"/srv/{AWKWARD}"}))
     unit = tmp_path / "ticketing.service"
     # The linter checks that the program exists.
-    unit.write_text(blocks["unit"].replace(f"/usr/local/bin/{program}\n", f"{sys.executable}\n"))
+    packaged = (DEPLOY / "package/ticketing.service").read_text() if program == DAEMON else ""
+    unit.write_text(re.sub(rf"/usr/\S*bin/{program}\b", sys.executable, packaged + blocks["unit"]))
     assert lint("systemd-analyze", "verify", unit) == ""
     assert "\nMemoryMax=1024M\n" in blocks["unit"]
     shell(blocks["secrets"].replace("/opt/ticketing/", "venv/"), tmp_path)
-    as_root = blocks.get("install-root", blocks["start" if mode == "memory" else "install"])
-    assert ("install programs/bin/ticketingd /usr/local/bin" in as_root) == (program == DAEMON)
-    assert ("/opt/ticketing/bin/ticketing-admin" in as_root) == (mode != "memory")
+    assert ("dpkg --install" in blocks.get("install-root", "")) == (program == DAEMON)
+    assert ("/opt/ticketing/bin/ticketing-admin" in blocks["install"]) == (program == REFERENCE)
     (tmp_path / "start.sh").write_text(blocks["start"])
     lint("sh", "-n", tmp_path / "start.sh")
     text = blocks[f"environment-{SIZES[mode] - 1}"]

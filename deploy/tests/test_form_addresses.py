@@ -83,14 +83,23 @@ def test_a_link_from_the_released_page_gives_the_same_setup(
         text = re.compile(
             r'(?<=:)\d+\.\d+\.\d+\b(?!\.)| +TICKETING_DATA_DIR: "/var/lib/\S+/data"\n'
         )
-        others = ("install", "backup", "shell", "admin")
-        return {name: text.sub("", blocks[name]) for name in blocks if name not in others}
+        checks = re.compile(r"(?m)^(ExecStartPre=.*|ExecReload=.*--check-files)\n")
+        others = ["install", "install-root", "backup", "shell", "admin"]
+        if "mode=memory&platform=systemd" in answers:
+            # The package now has ticketingd's unit, and puts the program on the PATH.
+            others += ["unit", "start"]
+            blocks = {
+                name: it.replace("programs/bin/ticketingd", "ticketingd")
+                for name, it in blocks.items()
+            }
+        kept = (name for name in blocks if name not in others)
+        return {name: checks.sub("", text.sub("", blocks[name])) for name in kept}
 
     earlier = Form(context)
     page = released.export("31feb5d3") / "docs/deploy/form.html"
     expected = setup(earlier.open(f"{page.as_uri()}#{answers}"))
     earlier.page.close()
-    assert "start" in expected or "start-0" in expected
+    assert {"start", "environment-0"} & set(expected)
     assert setup(form.open(f"{PAGE.as_uri()}#{answers}")) == expected
     # An edit rewrites the address in today's form.
     edited = form.fill(max_lease="1h")

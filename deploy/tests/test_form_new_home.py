@@ -104,7 +104,7 @@ def expect_the_unit_to_have_its_programs(form: Form, home: Home) -> None:
     Path(root, "usr/local/bin").mkdir(parents=True)
     home.environment["PATH"] += below_home(":/usr/local/bin")
     home.install(below_home(blocks["install"]))
-    home.paste(below_home(blocks.get("install-root", "") + blocks["secrets"]))
+    home.paste(below_home(blocks["secrets"]))
     (program,) = re.findall(r"(?m)^ExecStart=(.*)", blocks["unit"])
     flags = "--listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --admin-secret-file secrets/secret"
     home.paste(below_home(f"{program} --check --data-dir unused --http-listen off {flags}"))
@@ -120,7 +120,7 @@ def test_ticketing_server_needs_only_python(form: Form, with_python: Home) -> No
 def test_ticketingd_needs_only_cargo_in_memory_and_python_too_in_a_cluster(
     form: Form, with_cargo: Home
 ) -> None:
-    """All setups share a home, so that ticketingd is compiled once."""
+    """Both setups share a home, so that ticketingd is compiled once."""
     form.fill(mode="memory", teams="billing, shop", client_ca=True)
     assert follow(form, with_cargo, 1, has_admin=False) == "ready\n"
     Path(with_cargo.environment["PATH"], "python3").symlink_to(PYTHON)
@@ -128,7 +128,6 @@ def test_ticketingd_needs_only_cargo_in_memory_and_python_too_in_a_cluster(
     checked = follow(form, with_cargo, 3)
     assert "took and released" in checked
     assert checked.count("follower") == 2
-    expect_the_unit_to_have_its_programs(form, with_cargo)
 
 
 def test_the_first_step_keeps_an_earlier_folder(form: Form, tmp_path: Path) -> None:

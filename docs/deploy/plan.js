@@ -48,6 +48,8 @@ class Plan {
     this.program = this.isDaemon ? DAEMON : REFERENCE;
     /** The program that makes secrets and certificates. A setup with containers needs no Rust if it has Python anyway. */
     this.localProgram = this.isContainer && !this.isMemory ? REFERENCE : this.program;
+    /** Whether the Debian package supplies the program and its unit. */
+    this.isPackaged = this.platform === "systemd" && this.isDaemon;
     this.size = Number(answers.mode) || 1;
     this.isCluster = this.size > 1;
     this.hasTls = Boolean(answers.tls);
@@ -65,7 +67,7 @@ class Plan {
     /** Whether the image has its default name, which no registry has. Nothing may try to pull it. */
     this.isImageLocal = !answers.image;
     const isCommand = this.platform === "command";
-    this.venv = this.platform === "systemd" ? "/opt/ticketing" : "venv";
+    this.venv = this.platform === "systemd" && !this.isPackaged ? "/opt/ticketing" : "venv";
     this.folder = answers.folder || (isCommand ? "secrets" : "/etc/ticketing");
     this.data = answers.data || (isCommand ? "data" : SERVER.stateDirectory);
 

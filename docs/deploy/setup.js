@@ -14,7 +14,7 @@ const BUILT = "programs";
  * @param {string} name
  */
 function installed(plan, name) {
-  if (plan.platform === "systemd" && plan.isDaemon && !plan.isMemory) return name;
+  if (plan.isPackaged && name === DAEMON) return name;
   return `${name === DAEMON ? BUILT : plan.venv}/bin/${name}`;
 }
 
@@ -34,22 +34,20 @@ function pythonCommands(plan) {
   // With Compose, admin commands run in a container.
   const extras = plan.platform === "compose" ? "" : "[fast,admin]";
   const packages = [`./${CLONE}/server${extras}`, `./${CLONE}/clients/python`].map(shellWord);
+  if (plan.isPackaged) packages.shift();
   const programs = [REFERENCE, "ticketing-admin", "ticketing"].map((name) => `${plan.venv}/bin/${name}`);
   return [
     [`python3 -m venv ${plan.venv}`],
     [`${plan.venv}/bin/pip install ${packages.join(" ")}`],
-    ...(plan.platform === "systemd" ? [[`ln -sf -t ${SERVER.programDirectory} \\`, `  ${programs.join(" ")}`]] : []),
+    ...(plan.platform === "systemd" && !plan.isPackaged ? [[`ln -sf -t ${SERVER.programDirectory} \\`, `  ${programs.join(" ")}`]] : []),
   ];
 }
 
-/** The command that gives the unit its program. */
-const INSTALL_DAEMON = `install ${BUILT}/bin/${DAEMON} ${SERVER.programDirectory}`;
-
 /**
  * @param {Plan} plan
- * @returns {Step}
+ * @returns {Step[]}
  */
-function installStep(plan) {
+function installSteps(plan) {
   // A folder from an earlier run has the secrets and the data, so the commands stay in it.
   const move = [
     `if ! test -d ${CLONE}/server; then`,
@@ -58,30 +56,31 @@ function installStep(plan) {
     "fi",
   ];
   const hasRust = plan.localProgram === DAEMON;
-  const build = hasRust ? [[`cargo install --locked --root ${BUILT} --path ${CLONE}/server/engine/ticketingd`]] : [];
+  const build = plan.isPackaged ? `${CLONE}/deploy/package/build .` : `cargo install --locked --root ${BUILT} --path ${CLONE}/server/engine/ticketingd`;
   const python = plan.isMemory ? [] : pythonCommands(plan);
-  const needsRoot = plan.platform === "systemd" && !plan.isMemory;
-  // Rust is usually installed for one user, so root gets a block of its own.
-  const isSplit = needsRoot && hasRust;
+  const needsRoot = plan.platform === "systemd" && !plan.isPackaged;
   const needs = [
     ...(hasRust ? ["Rust 1.85 or newer", "a C compiler"] : []),
     ...(plan.isMemory ? [] : ["Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)"]),
   ];
   const machines = plan.isLocal || plan.isContainer ? "" : plan.isCluster ? " on each machine" : " on the server's machine";
-  return {
+  const install = {
     title: "Install",
     text:
       `You need ${new Intl.ListFormat("en").format(["Linux", "a clone of the repository", ...needs])}.` +
       (hasRust && !plan.isMemory ? " Python is for the command ticketing, which checks the result." : "") +
-      ` Run ${isSplit ? "the first block" : needsRoot ? "this as root" : "this"} in the root of the clone${machines}.` +
+      ` Run this${needsRoot ? " as root" : ""} in the root of the clone${plan.isPackaged ? ", once" : machines}.` +
       ` It moves to the folder ${SETUP} next to the clone. Run all later steps there, also in new terminals.` +
       " If you already have a folder from these steps, start in that folder instead." +
       (needsRoot ? " Use the system's Python, because the service can't read home folders." : ""),
-    blocks: [
-      { id: "install", name: "Install commands", lines: chained([move, ...build, ...(isSplit ? [] : python)]) },
-      ...(isSplit ? [{ id: "install-root", name: "Install commands as root", lines: chained([[INSTALL_DAEMON], ...python]) }] : []),
-    ],
+    blocks: [{ id: "install", name: "Install commands", lines: chained([move, ...(hasRust ? [[build]] : []), ...python]) }],
   };
+  const installPackage = {
+    title: "Install the package",
+    text: `Run this as root${machines && `${machines}, with a copy of the file`}. Without dpkg, use the archive, as docs/install.md says.`,
+    blocks: [{ id: "install-root", name: "Install command as root", lines: [`dpkg --install ${DAEMON}_${SERVER.version}_*.deb`] }],
+  };
+  return plan.isPackaged ? [install, installPackage] : [install];
 }
 
 /**
@@ -159,7 +158,7 @@ function secretsStep(plan) {
     lines.push(`test -s ${file} || (umask 077; ${installed(plan, plan.localProgram)} secret > ${file})`);
   }
   if (plan.teams.length) lines.push(...accessLines(plan));
-  const notes = ["Run this on one machine. It keeps the secrets that already exist."];
+  const notes = [`Run this on one machine${plan.isPackaged ? " that has the package" : ""}. It keeps the secrets that already exist.`];
   if (plan.hasTls) {
     lines.push(...certificateLines(plan));
     notes.push("Run it again whenever you change a host, because the certificate names the hosts.");

@@ -78,21 +78,24 @@ function commandSteps(plan) {
  */
 function systemdSteps(plan) {
   const isElsewhere = !plan.isMemory && !`${plan.data}/`.startsWith(`${SERVER.stateDirectory}/`);
-  const unit = SERVER.unit.flatMap((line) => {
-    if (line.startsWith("ExecStart=")) return [line.replace(REFERENCE, plan.program)];
-    if (line.startsWith("LimitNOFILE=") && plan.memory) return [line, `MemoryMax=${sizeText(plan.memory, "M")}`];
-    const isLastOnState = line.startsWith("StateDirectoryMode=");
-    return isElsewhere && isLastOnState ? [line, `ReadWritePaths=${unitPath(plan.data)}`] : [line];
-  });
+  const memory = plan.memory ? [`MemoryMax=${sizeText(plan.memory, "M")}`] : [];
+  const writable = isElsewhere ? [`ReadWritePaths=${unitPath(plan.data)}`] : [];
+  const wholeUnit = SERVER.unit.flatMap((line) => [
+    line,
+    ...(line.startsWith("LimitNOFILE=") ? memory : []),
+    ...(line.startsWith("StateDirectoryMode=") ? writable : []),
+  ]);
+  const unit = plan.isPackaged
+    ? { id: "unit", name: "local.conf", lines: ["[Service]", ...memory, ...writable] }
+    : { id: "unit", name: "ticketing.service", lines: wholeUnit };
   const [folder, data] = [plan.folder, plan.data].map(shellWord);
   const hasOwnData = !plan.isMemory && plan.data !== SERVER.stateDirectory;
   const lines = [
-    ...(plan.isMemory ? [INSTALL_DAEMON] : []),
-    "id ticketing || useradd --system --user-group ticketing",
+    ...(plan.isPackaged ? [] : ["id ticketing || useradd --system --user-group ticketing"]),
     `install -D -m 640 -g ticketing -t ${folder} ${madeFiles(plan)}`,
     ...(hasOwnData ? [`test -d ${data} || install -d -m 700 -o ticketing ${data}`] : []),
     "install -D -m 644 ticketing.env /etc/ticketing/environment",
-    "install -m 644 ticketing.service /etc/systemd/system/",
+    plan.isPackaged ? "install -D -m 644 -t /etc/systemd/system/ticketing.service.d local.conf" : "install -m 644 ticketing.service /etc/systemd/system/",
     "systemctl daemon-reload",
     "systemctl enable ticketing",
     // Unlike start, restart also applies new settings to a service that is already running.
@@ -100,7 +103,7 @@ function systemdSteps(plan) {
   ];
   const files = forEachNode(plan, "environment", "ticketing.env", (node) => environmentOf(plan, node));
   return [
-    { title: "Save the files", blocks: [...files, { id: "unit", name: "ticketing.service", lines: unit }] },
+    { title: "Save the files", blocks: [...files, unit] },
     {
       title: "Start the service",
       text:
@@ -190,7 +193,6 @@ function imageStep(plan) {
     text = "The image's name must start with your registry.";
     lines.push(`docker push ${image}`);
   }
-  text += " This project has never built an image: its tests run the servers with these settings, but without containers.";
   return { title: "Build the image", text, blocks: [{ id: "image", name: "Build command", lines }] };
 }
 
@@ -334,7 +336,7 @@ function growStep(plan) {
 function stepsOf(plan) {
   /** @type {Record<string, (plan: Plan) => Step[]>} */
   const platforms = { command: commandSteps, systemd: systemdSteps, compose: composeSteps, helm: helmSteps };
-  const before = [installStep, ...(plan.isContainer ? [imageStep] : []), secretsStep, ...(plan.isGrown ? [growStep] : [])];
+  const before = [installSteps, ...(plan.isContainer ? [imageStep] : []), secretsStep, ...(plan.isGrown ? [growStep] : [])];
   const all = [...before, platforms[plan.platform], consoleStep, clientStep, lockStep, checkStep];
   return all.flatMap((steps) => steps(plan));
 }

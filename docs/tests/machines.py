@@ -46,11 +46,11 @@ def eventually(holds: Callable[[], object], what: str) -> None:
 
 
 def _setup_blocks() -> list[str]:
-    """Return the commands that make the secrets, install the service, and start it."""
+    """Return the commands that make the secrets, install them, and start the service."""
     page = (ROOT / "docs/cluster.md").read_text()
-    secrets, files, service, _ = re.findall(r"^```sh\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    secrets, service, _ = re.findall(r"^```sh\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     install, _, start = service.strip().rpartition("\n")
-    return [secrets, files + install, start]
+    return [secrets, install, start]
 
 
 class Machine:
@@ -79,6 +79,8 @@ class Machine:
         """Run commands as root, up to the first that fails."""
         if self._installed() == REFERENCE:
             script = script.replace(ADMIN, "ticketing-admin")  # As admin.md says.
+        # The machines share /usr with this computer.
+        script = script.replace("/usr/local/bin/ticketingd", f"{self.home}/earlier-ticketingd")
         pid = self.init.pid
         enter = [
             "nsenter",
@@ -99,9 +101,10 @@ class Machine:
         )
 
     def _installed(self) -> str:
-        unit = self.folder / "etc/systemd/system/ticketing.service"
-        found = unit.exists() and re.search(r"(?m)^ExecStart=.*/(.*)", unit.read_text())
-        return found[1] if found else self.program
+        if not (self.folder / "lib/service/packaged-unit").exists():
+            return self.program
+        has_own_unit = (self.folder / "etc/systemd/system/ticketing.service").exists()
+        return REFERENCE if has_own_unit else DAEMON
 
     def run(self, script: str, code: int = 0) -> str:
         """Run commands, check their exit code, and return what they print."""
@@ -159,10 +162,12 @@ class Machine:
         """Use a released ticketing-server from the next start on, or by default `program`."""
         source = released.export(commit) / "server/src" if commit else PYTHONPATH
         self.variables["PYTHONPATH"] = str(source)
-        change = f"/^ExecStart=/s|[^/]*$|{REFERENCE if commit else self.program}|"
-        self.run(
-            f"sed -i '{change}' /etc/systemd/system/ticketing.service; systemctl daemon-reload"
-        )
+        unit = "/etc/systemd/system/ticketing.service"
+        if commit or self.program == REFERENCE:
+            self.run(f"cp ticketing/deploy/systemd/ticketing.service {unit}")
+        else:
+            self.run(f"rm -f {unit}")
+        self.run("systemctl daemon-reload")
 
     def crash(self) -> None:
         self.run("systemctl kill --signal=KILL ticketing")
@@ -213,8 +218,15 @@ class Site:
             ["nsenter", f"-t{self.office.init.pid}", "--net", *cable.split()], check=True
         )
         machine.run(f"ip address add {machine.address}/24 dev eth0; ip link set eth0 up")
-        machine.run("mkdir -p /etc/systemd/system")
         (machine.home / "ticketing").symlink_to(ROOT)
+        (machine.home / "deploy").symlink_to(ROOT / "deploy")
+        machine.run("""
+            mkdir -p /etc/systemd/system
+            id ticketing || useradd --system --user-group ticketing
+            install -D -m 640 -g ticketing deploy/package/environment /etc/ticketing/environment
+            cp deploy/package/ticketing.service /var/lib/service/packaged-unit
+        """)
+        machine.install()
         self.publish_names()
         return machine
 
@@ -233,8 +245,7 @@ class Site:
             data = "/var/lib/ticketing"
             machine.run(f"install -d -m 700 -o ticketing -g ticketing {data} {data}/lost+found")
             assert "busy" in machine.run(f"mount --bind {data} {data}; mv {data} {data}-1", code=1)
-        machine.set(slot=str(slot))
-        machine.install()
+        machine.set(slot=str(slot), restart_grace="0")
         return machine
 
     def publish_names(self, **moved: Machine) -> None:

@@ -28,6 +28,12 @@ PAGES = (
 )
 FOLLOWED: set[str] = set()
 """The sections that have a test, as `page.md#anchor`. A page's first section is just `page.md`."""
+NEED_SYSTEMD = {
+    "nodes.md#use-another-data-directory",
+    "backup.md#back-up-every-hour",
+    "upgrade.md#switch-to-the-packages-unit",
+}
+"""The sections that `deploy/machines` follows instead, because they need real systemd."""
 _MOVES = "it starts with ticketing-server, and moves to ticketingd itself"
 NOT_WITH_DAEMON = {
     "test_a_durable_server_keeps_its_tickets_in_both_directions": _MOVES,

@@ -5,7 +5,9 @@ from __future__ import annotations
 import importlib
 from pathlib import Path
 
-from runbooks import FOLLOWED, NOT_WITH_DAEMON, Reader, sections
+from runbooks import FOLLOWED, NEED_SYSTEMD, NOT_WITH_DAEMON, Reader, sections
+
+from tools.environments import ROOT
 
 PAGE = """# Title
 
@@ -28,7 +30,9 @@ def import_tests() -> set[str]:
 
 def test_every_section_has_a_test() -> None:
     import_tests()
-    assert set(sections()) == FOLLOWED
+    assert set(sections()) == FOLLOWED | NEED_SYSTEMD
+    on_machines = "".join(path.read_text() for path in ROOT.glob("deploy/machines/test_*.py"))
+    assert [name for name in NEED_SYSTEMD if f'{name}"' not in on_machines] == []
 
 
 def test_the_tests_that_leave_out_ticketingd_exist() -> None:

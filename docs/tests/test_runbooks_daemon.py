@@ -11,6 +11,7 @@ from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
 THERE, BACK = "move.md#move-to-ticketingd", "move.md#move-back"
+SWITCH = "upgrade.md#switch-to-the-packages-unit"
 VERSION_3, TOOLS = "move.md#clients-of-protocol-version-3", "move.md#tools"
 CERTIFICATES, LIMITS = "move.md#settings-and-certificates", "move.md#limits"
 BACKUP = "backup.md#take-a-backup"
@@ -53,8 +54,8 @@ def token_of(ticket: str) -> int:
 
 def move(reader: Reader, section: str, machine: Machine, *, is_node: bool = False) -> None:
     """Change a machine's program as a section says, and restart it."""
-    _, restart_server, restart_node = reader.blocks(THERE)
-    reader.run(reader.blocks(section)[0], machine)
+    restart_server, restart_node = reader.blocks(THERE)
+    reader.run(*reader.blocks(SWITCH if section == THERE else BACK), machine)
     reader.run(restart_node if is_node else restart_server, machine)
     assert machine.runs_daemon() == (section == THERE)
 
@@ -115,7 +116,7 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     for section in (THERE, BACK):
         for slot, machine in enumerate(machines):
             move(reader, section, machine, is_node=True)
-            reader.saw(machine.run("cat /etc/systemd/system/ticketing.service"))
+            reader.saw(machine.run("cat /var/lib/service/unit"))
             assert limits_of(machine) == limits
             if (leader := site.leader()) is not machine:
                 leader.admin(f"transfer --to {slot}")
@@ -134,10 +135,10 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     # No node is restarted while another is down.
     b.crash()
     started = a.run("cat /var/lib/service/pid")
-    reader.run(reader.blocks(THERE)[2], a, code=7)
+    reader.run(reader.blocks(THERE)[1], a, code=7)
     assert a.run("cat /var/lib/service/pid") == started
     # The first test restarts a single server.
-    reader.use(reader.blocks(THERE)[1])
+    reader.use(reader.blocks(THERE)[0])
     # deploy/tests swaps the images.
     reader.saw(a.run("cat ticketing/deploy/Dockerfile"))
     reader.admin(a, "status")

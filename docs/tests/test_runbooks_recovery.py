@@ -232,7 +232,9 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     assert "slot 4" in a.run(reader.saw("ticketingd admin grow --data-dir copy --slot 4 --slots 5"))
     a.run("systemctl start ticketing", code=1)
     assert "--cluster" in a.log.splitlines()[-1]
-    a.run("cp ticketing/deploy/systemd/node.env /etc/ticketing/environment")
+    # The machines share /usr, so the package's copy of the file comes from the clone.
+    reader.understands("/usr/share/ticketing/environment")
+    a.run("cp deploy/package/environment /etc/ticketing/environment")
     reader.run(start, a)
     assert site.take() > token
     reader.run(start, b, c)

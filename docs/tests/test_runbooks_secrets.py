@@ -122,7 +122,8 @@ def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reade
     site.expect_job()
 
     leader = site.leader()
-    leader.run("mv /etc/ticketing/secret .; systemctl reload ticketing")
+    leader.run("mv /etc/ticketing/secret .; systemctl reload ticketing", code=2)
+    reader.saw(leader.run("cat /var/lib/service/unit"))
     eventually(lambda: "reload_failed" in reader.saw(leader.log), "the server complains")
     site.take()
 

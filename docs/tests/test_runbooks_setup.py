@@ -11,20 +11,21 @@ from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
 START, CHECK = "cluster.md#start-the-nodes", "cluster.md#check-the-cluster"
+SETTINGS = "/etc/ticketing/environment"
 UNTRUSTED = "troubleshooting.md#the-authority-is-not-trusted"
 OTHER_NAME = "troubleshooting.md#the-certificate-is-for-another-name"
 OTHER_SECRET = "troubleshooting.md#the-cluster-secrets-differ"
 
 
 def paste(site: Site, reader: Reader, block: str, machine: Machine) -> str:
-    """Paste a block, with the site's server in place of ticketingd, as docs/install.md allows."""
+    """Paste a block, with the site's server in place of ticketingd."""
     return reader.saw(machine.run(reader.use(block).replace(DAEMON, site.program)))
 
 
 def edit(reader: Reader, machine: Machine, **settings: object) -> None:
     for name, value in settings.items():
-        machine.run(f"sed -i '/^TICKETING_{name.upper()}=/s/=.*/={value}/' ticketing.env")
-    reader.saw(machine.run("cat ticketing.env; ls certs/ca.key || :"))
+        machine.run(f"sed -i '/^TICKETING_{name.upper()}=/s/=.*/={value}/' {SETTINGS}")
+    reader.saw(machine.run(f"ls {SETTINGS}; cat {SETTINGS}; ls certs/ca.key || :"))
 
 
 def new_client(site: Site, reader: Reader, source: Machine) -> Machine:
@@ -44,9 +45,9 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     server = site.connect()
     make, start = reader.blocks("server.md#start-the-server")
     paste(site, reader, make, server)
-    edit(reader, server, restart_grace="2s")
+    server.run(f"sed -i '/^# Cluster/,$d' {SETTINGS}")
     # A shorter pause stands in for the default lease.
-    reader.understands("30s")
+    edit(reader, server, restart_grace="2s")
     paste(site, reader, start, server)
     assert server.runs_daemon() == (site.program == DAEMON)
     client = new_client(site, reader, server)
@@ -75,9 +76,8 @@ def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: 
     a, b, c = machines = [site.connect() for _ in range(3)]
     paste(site, reader, *reader.blocks("cluster.md#make-the-secrets"), a)
     a.copy("secrets", b, c)
-    files, start = reader.blocks(START)
+    (start,) = reader.blocks(START)
     for slot, machine in enumerate(machines):
-        paste(site, reader, files, machine)
         edit(reader, machine, slot=slot, restart_grace="2s")
         paste(site, reader, start, machine)
         assert machine.runs_daemon() == (site.program == DAEMON)
@@ -167,4 +167,4 @@ def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Rea
     reader.admin(node, "nonsense", code=2)
     node.run("systemctl stop ticketing")
     assert node.exit_code() == 0
-    reader.saw(node.run("cat /etc/systemd/system/ticketing.service"))
+    reader.saw(node.run("cat /var/lib/service/unit"))

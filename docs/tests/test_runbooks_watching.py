@@ -109,6 +109,8 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server.admin(rf"force-release 'a \x22b\x5c' {token}")
     eventually(lambda: r'"a \x22b\x5c"' in server.log, "the log escapes the key")
     reader.understands('"', "\\", r"\xNN")
+    # deploy/machines has a real journal.
+    reader.understands("journalctl -u ticketing -p warning")
 
     server.set(data_dir="", restart_grace="0")
     server.run("systemctl restart ticketing")

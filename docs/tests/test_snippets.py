@@ -62,12 +62,14 @@ def takes_a_lock(start: str, folder: Path, environment: dict[str, str]) -> bool:
 def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     (python,) = blocks("server/README.md", "sh")
     (table,) = blocks("server/engine/README.md", "sh")
-    build, install, _in_a_container = blocks("docs/install.md", "sh")
+    # deploy/machines installs the package and the archive, and runs the container.
+    build, _package, install, _container = blocks("docs/install.md", "sh")
     # A folder of the test stands in for those that only root may write to.
     (system := tmp_path / "system").mkdir()
     install = install.replace("/usr/local/bin", str(system)).replace("/opt/", f"{system}/opt-")
     others = "".join(f"{system}/ticketing{name} --help\n" for name in ("", "-admin", "-server"))
-    daemon = f"{build}{install}{others}{system}/ticketingd"
+    unpack = f"tar -C {system} --strip-components 1 -xf packages/ticketingd/*.tar.gz\n"
+    daemon = f"{build}{unpack}{install}{others}{system}/bin/ticketingd"
     clone = quickstart.fresh_clone(tmp_path)
     environment = quickstart.new_user(tmp_path / "home")
     compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native"
