@@ -92,6 +92,15 @@ def bugs(session: nox.Session) -> None:
 
 
 @nox.session
+def machines(session: nox.Session) -> None:
+    """Follow the manual on emulated machines with real systemd and Docker. Options go to pytest."""
+    if session.posargs:
+        run(session, "-m", "pytest", "deploy/machines", *session.posargs, checks=True)
+    else:
+        run(session, "-m", "tools.checks", "machines", checks=True)
+
+
+@nox.session
 def conformance(session: nox.Session) -> None:
     """Test every client against the reference server. `-- --help` lists the options."""
     run(session, "-m", "ticketing_conformance", *session.posargs)
@@ -205,5 +214,5 @@ def release(session: nox.Session) -> None:
 
 @nox.session
 def toolchains(session: nox.Session) -> None:
-    """Install any missing test tools (Debian and Ubuntu only)."""
-    run(session, "-m", "tools.toolchains")
+    """Install any missing test tools (Debian and Ubuntu only). `-- machines` adds that level's."""
+    run(session, "-m", "tools.toolchains", *session.posargs)

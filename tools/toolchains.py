@@ -7,6 +7,7 @@ rest from conda-forge or npm, if micromamba or npm is installed.
 
 from __future__ import annotations
 
+import argparse
 import os
 import shlex
 import shutil
@@ -115,6 +116,7 @@ TOOLS = (
     Tool("strace", "hanging disks in the bench", "strace", ("strace",)),
     Tool("tshark", "the Wireshark dissector", "tshark", ("tshark",)),
     Tool("Chromium", "the console in a browser", "chromium", ("chromium",)),
+    Tool("ShellCheck", "the package's scripts", "shellcheck", ("shellcheck",)),
     Tool("zsh", "completion of ticketing", "zsh", ("zsh",)),
     Tool("fish", "completion of ticketing", "fish", ("fish",)),
     Tool("groff", "manual page of ticketing", "groff", ("groff-base",)),
@@ -160,6 +162,15 @@ TOOLS = (
         needs="npm",
     ),
 )
+MACHINE_TOOLS = (
+    Tool("QEMU", "the machines", "qemu-system-x86_64", ("qemu-system-x86",)),
+    Tool("qemu-img", "their disks", "qemu-img", ("qemu-utils",)),
+    Tool("mke2fs", "their disks", "mke2fs", ("e2fsprogs",)),
+    Tool("mmdebstrap", "their Debian", "mmdebstrap", ("mmdebstrap", "debian-archive-keyring")),
+    Tool("OpenSSH", "commands on them", "ssh", ("openssh-client",)),
+    Tool("buildah", "the images", "buildah", ("buildah",)),
+)
+"""Only `./nox -s machines` needs these, so CI doesn't install them."""
 
 
 def missing(tools: Sequence[Tool] = TOOLS) -> list[Tool]:
@@ -205,22 +216,24 @@ def run_command(tool: Tool, root: Path = ROOT_DIR) -> bool:
     return True
 
 
-def main() -> int:
+def main(tools: Sequence[Tool] = TOOLS) -> int:
     """Install all missing tools, and return 1 if any are still missing afterwards."""
-    before = missing()
+    before = missing(tools)
     for tool in before:
         print(f"missing: {tool.name} ({tool.what_for})")
     install_packages(packages_of(before))
     for tool in before:
         if tool.command:
             run_command(tool)
-    still = missing()
+    still = missing(tools)
     print(
-        f"{len(TOOLS) - len(still)} of {len(TOOLS)} tools are installed"
+        f"{len(tools) - len(still)} of {len(tools)} tools are installed"
         + (f"; still missing: {', '.join(tool.name for tool in still)}" if still else "")
     )
     return 1 if still else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = argparse.ArgumentParser(prog="./nox -s toolchains --")
+    parser.add_argument("level", nargs="?", choices=["machines"], help="add this level's tools")
+    sys.exit(main((*TOOLS, *MACHINE_TOOLS) if parser.parse_args().level else TOOLS))

@@ -69,6 +69,8 @@ QUICKSTARTS = "tools/tests/test_quickstarts.py"
 CLIENTS = frozenset(load_languages())
 ENGINE_MANIFEST = "--manifest-path=server/engine/Cargo.toml"
 DAEMON = "server/engine/target/checked/ticketingd"
+PACKAGE_TESTS = "deploy/tests/test_package.py"
+PACKAGE_SCRIPTS = ("build", "install", "postinst", "prerm", "postrm", "backup")
 RUNBOOKS = "docs/tests/test_runbooks_*.py"
 INSTALLS = (
     "deploy/tests/test_form_new_home.py",
@@ -199,6 +201,8 @@ class Levels:
         kubernetes = ("kubernetes-validate", "--strict", *manifests)
         hadolint = ("hadolint", "deploy/Dockerfile", "deploy/Dockerfile.ticketingd")
         yield Part("lint/deploy", [hadolint, kubernetes])
+        scripts = [f"deploy/package/{name}" for name in PACKAGE_SCRIPTS]
+        yield Part("lint/shell", [("shellcheck", *scripts)], missing=lacks("shellcheck"))
         yield Part("lint/workflows", [("actionlint",)], missing=lacks("actionlint"))
         tsc = str(ROOT / "spec/tools/node_modules/.bin/tsc")
         form = [python("tools.deploy_page"), (tsc, "--project", "docs/deploy")]
@@ -252,6 +256,10 @@ class Levels:
         ]
         yield Part("rust-fuzz-targets", targets, slots=CORES, missing=lacks("cargo"))
 
+    def machines(self) -> Iterator[Part]:
+        """The manual, on emulated machines with real systemd and Docker."""
+        yield replace(self._pytest("machines", "deploy/machines"), slots=SLOTS)
+
     def _with_all_clients(self) -> Iterator[Part]:
         # These run alone, because they race the protocol's fixed times and the elections.
         yield replace(harness("conformance/all"), slots=SLOTS)
@@ -287,6 +295,7 @@ class Levels:
         # These tests mostly wait for a process, so they take more workers.
         words = (f"-n{SLOTS}", PROGRAMS, "-m", "not slow")
         yield self._pytest("programs/quick", *words)
+        yield _after_daemon(Part("deploy/package", [pytest(PACKAGE_TESTS)], has_tests=True))
         part = replace(harness("conformance/compiled", "--suite=server"), builds=frozenset())
         yield replace(part, environment=self.table, slots=1, missing=self._lacks_table())
         part = harness("conformance/ticketingd", f"--daemon={DAEMON}", "--suite=server")
@@ -310,7 +319,7 @@ class Levels:
         yield from self._packages_tests("slow", "slow")
         yield self._pytest("slow/conformance", "conformance/tests")
         no_installs = [f"--deselect={test}" for test in INSTALLS]
-        yield self._pytest("slow/deploy", "deploy/tests", *no_installs)
+        yield self._pytest("slow/deploy", "deploy/tests", f"--ignore={PACKAGE_TESTS}", *no_installs)
         yield self._pytest("slow/docs", "docs/tests", f"--ignore-glob={RUNBOOKS}", *no_installs)
         for name in sorted(CLIENTS):
             command = pytest(f"{QUICKSTARTS}::test_the_quickstart_of_a_language[{name}]")
@@ -343,4 +352,5 @@ LEVELS: dict[str, Callable[[Levels], Iterator[Part]]] = {
     "ci": Levels.ci,
     "full": Levels.full,
     "bugs": Levels.bugs,
+    "machines": Levels.machines,
 }

@@ -162,6 +162,11 @@ def test_fuzzing_and_deliberate_bugs_have_their_own_level(listed):
     assert listed("full", "--only=mutants") == ["mutants"]
 
 
+def test_the_machines_are_only_in_their_own_level(listed):
+    assert listed("machines") == ["machines"]
+    assert "machines" not in {*listed("full"), *listed("bugs"), *listed("ci", "--share=1/1")}
+
+
 def test_the_shares_of_ci_add_up_to_the_slow_levels(listed):
     seen = {name for number in (1, 2, 3) for name in listed("ci", f"--share={number}/3")}
     assert seen | set(listed("tests")) >= {*listed("full"), *listed("bugs")}

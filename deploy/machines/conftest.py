@@ -1,0 +1,54 @@
+"""Provides the machines. Each test gets new copies, so no test depends on another."""
+
+from __future__ import annotations
+
+import os
+import platform
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+
+from tools.machines.machine import Machine, new_debian, resumed, with_docker
+from tools.machines.network import ADDRESSES, Office, private_network
+from tools.toolchains import MACHINE_TOOLS, missing
+
+
+def pytest_collection_finish() -> None:
+    # Whoever asks for this level wants it to run, so a skip would hide too much.
+    if os.geteuid() != 0 or platform.machine() != "x86_64":
+        pytest.exit("the machines need root, on Linux on x86-64", 2)
+    if names := [tool.name for tool in missing(MACHINE_TOOLS)]:
+        pytest.exit(f"missing: {', '.join(names)}; run ./nox -s toolchains -- machines", 2)
+    if shutil.which("cargo") is None:
+        pytest.exit("cargo is missing: https://rustup.rs", 2)
+
+
+@pytest.fixture
+def office() -> Iterator[Office]:
+    """The clients' machine."""
+    with private_network() as made:
+        yield made
+
+
+@pytest.fixture
+def machine(office: Office) -> Iterator[Machine]:
+    """The machine a.example, with only Debian."""
+    with resumed(office, "a", new_debian(office, "a")) as running:
+        yield running
+
+
+@pytest.fixture
+def machines(office: Office) -> Iterator[list[Machine]]:
+    """Three machines with only Debian."""
+    states = {name: new_debian(office, name) for name in ADDRESSES}
+    with ExitStack() as stack:
+        yield [stack.enter_context(resumed(office, *state)) for state in states.items()]
+
+
+@pytest.fixture
+def docker_host(office: Office) -> Iterator[Machine]:
+    """A machine on which Docker runs."""
+    with resumed(office, "a", with_docker(office)) as running:
+        yield running

@@ -1,0 +1,122 @@
+"""Takes the commands from the manual, and does what its sentences tell a reader to do."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tools.environments import ROOT
+from tools.machines import programs
+from tools.machines.machine import Machine, eventually
+from tools.machines.network import Office
+
+SETTINGS = "/etc/ticketing/environment"
+READY = "curl --silent --fail --max-time 30 http://127.0.0.1:5228/readyz"
+MAIN_PID = "systemctl show --value --property MainPID ticketing"
+HELD = 75
+"""The exit code of `ticketing` for a key that somebody holds."""
+
+
+def blocks(section: str, clone: Path = ROOT) -> list[str]:
+    """Return the commands of a section, such as `server.md#memory`, without its subsections'."""
+    page, _, anchor = section.partition("#")
+    (path,) = (*clone.glob(f"docs/{page}"), *clone.glob(f"docs/operate/{page}"))
+    _, *parts = re.split(r"(?m)^##+ (.*)", f"## \n{path.read_text()}")
+    anchors = [re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in parts[::2]]
+    return re.findall(r"(?ms)^```sh\n(.*?)^```$", parts[1::2][anchors.index(anchor)])
+
+
+def command_in_text(start: str) -> str:
+    """Return the command that begins like this in a sentence of install.md."""
+    (command,) = re.findall(rf"`({start}[^`]*)`", (ROOT / "docs/install.md").read_text())
+    return command
+
+
+def on_each(machines: Sequence[Machine], step: Callable[[Machine], object]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(step, machines))
+
+
+def copy_package(machine: Machine, pattern: str = "ticketingd_*_amd64.deb") -> None:
+    (file,) = programs.packages().glob(pattern)
+    machine.put({file.name: file})
+
+
+def install_package(machine: Machine) -> str:
+    copy_package(machine)
+    return machine.run(blocks("install.md#on-each-machine")[1])
+
+
+def edit(machine: Machine, file: str = SETTINGS, **settings: object) -> None:
+    """Change the values of settings that the file has."""
+    changes = (f"-e '/^TICKETING_{name.upper()}=/s|=.*|={it}|'" for name, it in settings.items())
+    machine.run(f"sed -i {' '.join(changes)} {file}")
+
+
+def prepare_server(machine: Machine) -> str:
+    """Follow server.md up to the start, and return the commands for that."""
+    make, start = blocks("server.md#start-the-server")
+    machine.run(f"{make}sed -i '/^# Cluster/,$d' {SETTINGS}")
+    # The default would only make each test wait longer for its first lock.
+    edit(machine, restart_grace="1s")
+    machine.send("secrets/secret secrets/ca.pem", machine.office)
+    return start
+
+
+def wait_until_ready(*machines: Machine) -> None:
+    for machine in machines:
+        eventually(lambda it=machine: not it.attempt(READY).returncode, f"{machine} is ready")
+
+
+def choose_grace_and_token(token: int) -> str:
+    """Return backup.md's variables for a restore, after a database has stored `token`."""
+    (block,) = blocks("backup.md#choose-the-grace-and-the-lowest-token")
+    return re.sub(r"(?<=\(\()\d+", str(token), block)
+
+
+class Client:
+    """The `ticketing` command in the office. `variables` are the commands that configure it."""
+
+    def __init__(self, office: Office, variables: str) -> None:
+        self.office, self.variables = office, variables
+
+    @classmethod
+    def of(cls, office: Office, section: str) -> Client:
+        """Return a client with the variables of a section."""
+        (block,) = blocks(section)
+        return cls(office, block.partition("ticketing run")[0])
+
+    def take(self, key: str) -> int:
+        """Wait for a key, keep it for an hour, and return its token."""
+        return int(self._answer(f"acquire -q --wait 5m --lease 1h {key}", 0).partition(":")[0])
+
+    def expect_held(self, key: str) -> None:
+        self._answer(f"acquire --no-wait {key}", HELD)
+
+    def check(self, commands: str = "ticketing check") -> str:
+        """Return the output of commands that end with a check."""
+        return self._answer(commands.removeprefix("ticketing "), 0)
+
+    def _answer(self, words: str, code: int) -> str:
+        """Repeat a command while no server is available, as during an election or a pause."""
+        tries = []
+
+        def is_answered() -> bool:
+            tries.append(self.office.attempt(f"{self.variables}\nticketing {words}"))
+            print(f"office$ ticketing {words}\n{tries[-1].stdout.decode()}", flush=True)
+            return tries[-1].returncode != 69
+
+        eventually(is_answered, "a server answers")
+        assert tries[-1].returncode == code
+        return tries[-1].stdout.decode()
+
+
+def first_lock(office: Office, section: str) -> str:
+    """Follow a section that takes a lock and runs the check, and return the output."""
+    client = Client.of(office, section)
+    printed = client.check(blocks(section)[0].removeprefix(client.variables))
+    assert re.search(r"I hold orders/42 with token \d+", printed)
+    assert "took and released" in printed
+    return printed

@@ -1,0 +1,97 @@
+"""Follows the manual's `docker` commands, and the steps at the top of the Compose files."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+
+import pytest
+from manual import Client, blocks, choose_grace_and_token, command_in_text
+
+from tools.environments import ROOT
+from tools.machines.cache import run
+from tools.machines.images import output_of_reference_image
+from tools.machines.machine import Machine, eventually
+from tools.machines.network import Office
+from tools.machines.programs import DAEMON_SOURCES
+from tools.release.version import current
+
+
+@pytest.fixture
+def host(docker_host: Machine) -> Machine:
+    """The machine, whose home has the parts of a clone that Docker needs."""
+    names = run("git", "-C", ROOT, "ls-files", "deploy", *DAEMON_SOURCES).splitlines()
+    docker_host.put({name: ROOT / name for name in names if (ROOT / name).exists()})
+    return docker_host
+
+
+def steps_in(name: str) -> list[str]:
+    """Return the blocks of commands in a Compose file's first comment."""
+    found = re.findall(r"(?m)(?:^#   .*\n)+", (ROOT / "deploy" / name).read_text())
+    return [textwrap.dedent(re.sub("(?m)^#", "", block)) for block in found]
+
+
+def client_of(office: Office, host: Machine, secret: str, *ports: int) -> Client:
+    """Return a client that reaches the published ports, as if it ran on the host."""
+    host.forward(*ports)
+    url = "ticketing://" + ",".join(f"127.0.0.1:{port}" for port in ports)
+    return Client(office, f"export TICKETING_URL={url} TICKETING_SECRET={secret}")
+
+
+def test_the_manuals_container_has_a_backup_and_returns_with_docker(
+    host: Machine, office: Office
+) -> None:
+    (start,) = blocks("install.md#in-a-container")
+    secret = host.run(f"{start}echo $TICKETING_SECRET").splitlines()[-1]
+    client = client_of(office, host, secret, 5225)
+    client.take("held")
+    host.run("docker exec ticketing /ticketingd health")
+    host.run(command_in_text("docker exec ticketing ") + "; test -s backup.snap")
+
+    host.run("systemctl restart docker")
+    running = "docker inspect --format '{{.State.Running}}' ticketing"
+    assert host.run(running) == "true"
+    client.expect_held("held")
+
+    host.run("mkdir mounted")
+    start = (
+        "docker run --pull never --volume ./mounted:/var/lib/ticketing"
+        f" ticketingd:{current()} --listen 127.0.0.1:5225 --data-dir /var/lib/ticketing/data"
+    )
+    assert "for the user 10001" in host.run(start, code=4)
+    host.run(f"chown 10001 mounted; {start.replace('run', 'run --detach', 1)}")
+    eventually(lambda: not host.attempt("test -s mounted/data/identity").returncode, "it starts")
+
+
+def test_compose_restores_a_backup_with_only_its_image(host: Machine, office: Office) -> None:
+    start, backup, restore = steps_in("compose.yaml")
+    host.run(f"cd deploy; {start}")
+    secret = host.run("sed -n 's/^TICKETING_SECRET=//p' deploy/.env")
+    client = client_of(office, host, secret, 5225)
+    token = client.take("first")
+    assert host.run(f"cd deploy; {backup}stat -c %a backup.snap").endswith("600")
+    assert "restored: 1 tickets" in host.run(f"cd deploy; {choose_grace_and_token(token)}{restore}")
+    assert client.take("second") > token
+    client.expect_held("first")
+
+
+def test_a_compose_cluster_is_recovered_and_restored_with_only_its_image(
+    host: Machine, office: Office
+) -> None:
+    start, backup, stop, recover, restore = steps_in("compose.cluster.yaml")
+    host.run(f"cd deploy; {start}")
+    secret = host.run("sed -n 's/^TICKETING_SECRET=//p' deploy/.env.cluster")
+    client = client_of(office, host, secret, 5225, 5235, 5245)
+    token = client.take("held")
+    host.run(f"cd deploy; {backup}")
+    shell = f"cd deploy; {backup.splitlines()[0]}\n"
+    for steps, report in ((recover, "recovered: 1 tickets"), (restore, "restored: 1 tickets")):
+        assert report in host.run(shell + choose_grace_and_token(token) + stop + steps)
+        token, before = client.take(report.partition(":")[0]), token
+        assert token > before
+        client.expect_held("held")
+
+
+def test_the_image_of_the_python_server_has_its_compiled_table() -> None:
+    flags = ["--check", "--engine=native", "--listen=127.0.0.1:0", "--http-listen=off"]
+    assert output_of_reference_image("ticketing-server", *flags) == "ticketing-server would start"

@@ -1,0 +1,150 @@
+"""Takes one server through the life of its package: install, backups, upgrade and removal."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from manual import (
+    MAIN_PID,
+    SETTINGS,
+    Client,
+    blocks,
+    command_in_text,
+    copy_package,
+    edit,
+    first_lock,
+    install_package,
+    prepare_server,
+)
+
+from tools import released
+from tools.machines import programs
+from tools.machines.machine import Machine
+from tools.machines.network import Office
+
+CHECK = "server.md#check-the-server"
+BACKUPS = "/var/backups/ticketing"
+
+
+def states(machine: Machine, *units: str) -> list[str]:
+    """Return whether each unit is enabled, and then whether each is active."""
+    names = " ".join(units or ("ticketing", "ticketing-backup.timer"))
+    return machine.run(
+        f"systemctl is-enabled {names} || :; systemctl is-active {names} || :"
+    ).split()
+
+
+def later_package(folder: Path) -> Path:
+    """Return the package with a higher version."""
+    (package,) = programs.packages().glob("*_amd64.deb")
+    script = """
+        dpkg-deb --raw-extract "$0" files
+        sed -i '/^Version:/s/$/+later/' files/DEBIAN/control
+        dpkg-deb -Znone --build files later.deb
+    """
+    subprocess.run(["sh", "-ec", script, package], cwd=folder, check=True)
+    return folder / "later.deb"
+
+
+def test_the_package_never_starts_or_restarts_a_server_and_keeps_its_files(
+    machine: Machine, office: Office, tmp_path: Path
+) -> None:
+    install_package(machine)
+    assert states(machine) == ["disabled", "disabled", "inactive", "inactive"]
+    machine.run(prepare_server(machine))
+    first_lock(office, CHECK)
+    client = Client.of(office, CHECK)
+    client.take("held")
+    machine.run(*blocks("backup.md#back-up-every-hour"))
+    kept = f"id ticketing; sha256sum /etc/ticketing/* /var/lib/ticketing/identity {BACKUPS}/*"
+    pid, files = machine.run(MAIN_PID), machine.run(kept)
+
+    # In this mode, needrestart restarts every service whose program was replaced.
+    machine.put({"later.deb": later_package(tmp_path)})
+    printed = machine.run("NEEDRESTART_MODE=a apt-get install --yes ./later.deb")
+    assert "systemctl restart ticketing.service" in printed.partition("being deferred")[2]
+    assert machine.run(MAIN_PID) == pid
+    assert states(machine) == ["enabled", "enabled", "active", "active"]
+
+    machine.run("dpkg --purge ticketingd; test ! -e /usr/bin/ticketingd")
+    assert states(machine)[2:] == ["inactive", "inactive"]
+    assert set(files.splitlines()) <= set(machine.run(kept).splitlines())
+    install_package(machine)
+    assert states(machine) == ["disabled", "disabled", "inactive", "inactive"]
+    machine.run("systemctl start ticketing")
+    client.expect_held("held")
+
+
+def test_the_archive_has_the_same_unit_and_steps_and_a_lost_disk_spares_the_backups(
+    machine: Machine, office: Office
+) -> None:
+    copy_package(machine, "ticketingd-*-x86_64-*-linux-*.tar.gz")
+    machine.run(command_in_text("tar "))
+    assert states(machine) == ["disabled", "disabled", "inactive", "inactive"]
+    machine.run(prepare_server(machine))
+    first_lock(office, CHECK)
+    Client.of(office, CHECK).take("held")
+
+    def back_up() -> set[str]:
+        return set(machine.run(f"systemctl start ticketing-backup; ls -A {BACKUPS}").split())
+
+    machine.run(f"sed -i 's/^#BACKUP_KEEP=.*/BACKUP_KEEP=1/' {SETTINGS}")
+    (first,), (good,) = back_up(), back_up()
+    assert good != first
+    assert machine.run(f"stat -c '%U %a' {BACKUPS}/{good}") == "root 600"
+    machine.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
+    machine.run("systemctl start ticketing-backup", code=1)
+    machine.run("systemctl is-failed ticketing-backup")
+    assert states(machine, "ticketing") == ["enabled", "inactive"]
+    assert "5229" in machine.run("journalctl --sync; journalctl -u ticketing-backup -p warning")
+    machine.run("systemctl start ticketing")
+    for _ in range(2):
+        after = back_up()
+        assert (len(after), good in after) == (2, True)
+    restore = f"ticketingd admin restore --snapshot {BACKUPS}/{good} --data-dir trial"
+    assert "restored: 1 tickets" in machine.run(restore)
+
+    # The static program must not load the machine's name services, which are for another glibc.
+    machine.run("getent hosts made-up.localhost")
+    said = machine.run("ticketingd admin status --address made-up.localhost:1", code=3)
+    assert "refused" not in said
+
+
+def test_a_server_from_the_earlier_manual_moves_to_the_package(
+    machine: Machine, office: Office
+) -> None:
+    old = released.export(programs.BEFORE_THE_PACKAGE)
+    machine.put({"programs": programs.hand_installed_daemon(), "ticketing/deploy": old / "deploy"})
+    # The block's other lines install the Python programs, which ticketingd doesn't need.
+    machine.run(blocks("install.md#on-each-machine", old)[1].splitlines()[0])
+    make, start = blocks("server.md#start-the-server", old)
+    # That release's Deploy page added such a line.
+    machine.run(f"{make}sed -i '/^LimitNOFILE=/a MemoryMax=512M' ticketing.service")
+    edit(machine, "ticketing.env", restart_grace="1s")
+    machine.run(start)
+    machine.send("secrets/secret secrets/ca.pem", office)
+    client = Client.of(office, CHECK)
+    token = client.take("held")
+
+    kept = "id ticketing; sha256sum /etc/ticketing/* /var/lib/ticketing/identity"
+    pid, files = machine.run(MAIN_PID), machine.run(kept)
+    assert "is used in place of" in install_package(machine)
+    machine.run("dpkg --purge ticketingd; systemctl is-enabled ticketing")
+    assert (machine.run(MAIN_PID), machine.run(kept)) == (pid, files)
+
+    stop, start = blocks("upgrade.md")
+    (switch,) = blocks("upgrade.md#switch-to-the-packages-unit")
+    # A single server has no other nodes to check.
+    machine.run(stop.partition(" && ")[2])
+    install_package(machine)
+    assert machine.run(MAIN_PID) == "0"
+    assert machine.run(f"{switch}command -v ticketingd").endswith("\n/usr/bin/ticketingd")
+    machine.run(start)
+    assert machine.run(f"readlink /proc/$({MAIN_PID})/exe") == "/usr/bin/ticketingd"
+    assert set(files.splitlines()) <= set(machine.run(kept).splitlines())
+    assert machine.run("systemctl show --value --property MemoryMax ticketing") == str(512 << 20)
+    wanted = "/etc/systemd/system/multi-user.target.wants/ticketing.service"
+    assert machine.run(f"readlink -e {wanted}") == "/usr/lib/systemd/system/ticketing.service"
+    client.expect_held("held")
+    assert client.take("new") > token

@@ -1,0 +1,92 @@
+"""Tests what only real systemd shows: its sandbox, its journal, reloads and its settings file."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from manual import MAIN_PID, SETTINGS, Client, blocks, edit, install_package, prepare_server
+
+from tools.machines.machine import Machine, eventually
+from tools.machines.network import Office
+
+CHECK = "server.md#check-the-server"
+
+
+@pytest.fixture
+def start(machine: Machine) -> str:
+    """The commands that start a server for which everything else is done."""
+    install_package(machine)
+    return prepare_server(machine)
+
+
+def journal(machine: Machine, options: str = "") -> str:
+    return machine.run(f"journalctl --sync; journalctl --quiet -o cat -u ticketing {options}")
+
+
+def test_a_data_directory_elsewhere_names_its_cause_and_works_with_the_manual(
+    machine: Machine, office: Office, start: str
+) -> None:
+    machine.run("install -d -m 700 -o ticketing -g ticketing /srv/locks")
+    edit(machine, data_dir="/srv/locks")
+    # Unlike start, enable --now succeeds in some versions of systemd even if the service fails.
+    machine.attempt(start)
+    eventually(lambda: "/srv/locks" in journal(machine), "the refusal is logged")
+    said = journal(machine)
+    assert "ReadWritePaths" in said
+    assert "owner" not in said
+    machine.run(*blocks("nodes.md#use-another-data-directory"))
+    machine.run(f"{start}test -s /srv/locks/identity")
+    Client.of(office, CHECK).take("held")
+
+
+def test_the_journal_knows_warnings_and_errors(machine: Machine, start: str) -> None:
+    machine.run(start)
+    eventually(lambda: "new_data_dir" in journal(machine), "the warning about safety is logged")
+    warnings = journal(machine, "-p warning")
+    assert re.search(r"(?m)^\d{4}-\S+Z warning new_data_dir", warnings)
+    assert "ticketings://" in journal(machine)
+    assert "ticketings://" not in warnings
+    assert "new_data_dir" not in journal(machine, "-p err")
+    edit(machine, restart_grace="soon")
+    machine.run("systemctl restart ticketing", code=1)
+    eventually(lambda: "soon" in journal(machine), "the refusal is logged")
+    assert re.search(r"(?m)^ticketingd: TICKETING_RESTART_GRACE", journal(machine, "-p err"))
+    assert not re.search(r"<\d>", journal(machine))
+
+
+def test_a_reload_fails_if_the_new_key_is_refused(
+    machine: Machine, office: Office, start: str
+) -> None:
+    machine.run(start)
+    pid = machine.run(MAIN_PID)
+    renew, present = blocks("tls.md#renewing-the-certificate")
+    machine.run(f"{renew}install -m 640 -g ticketing certs/server.key /etc/ticketing")
+    machine.run("systemctl reload ticketing", code=1)
+    eventually(lambda: "reload_failed" in journal(machine, "-p err"), "the refusal is logged")
+    Client.of(office, CHECK).take("held")
+    machine.run(present)
+    eventually(lambda: "reloaded what=tls" in journal(machine), "the new files are loaded")
+    assert machine.run(MAIN_PID) == pid
+
+
+def test_a_line_that_systemd_would_drop_keeps_the_server_from_starting(
+    machine: Machine, office: Office, start: str
+) -> None:
+    machine.run(start)
+    client = Client.of(office, CHECK)
+    client.take("held")
+    line = "TICKETING_DATA_DIR=/var/lib/ticketing"
+    others = machine.run(f"grep -v ^{line} {SETTINGS}") + "\n"
+
+    def restart_with(text: str, code: int) -> None:
+        save = f"systemctl stop ticketing; cat > {SETTINGS}; systemctl start ticketing"
+        machine.run(save, code, text.encode())
+
+    for before in ("\ufeff", "export "):
+        restart_with(f"{before}{line}\n{others}", code=1)
+        assert machine.run(MAIN_PID) == "0"
+    assert "byte order mark" in journal(machine, "-p err")
+    quoted = line.replace("=", '="') + '"'
+    restart_with(f"\ufeff# A comment\n{quoted}\n{others}".replace("\n", "\r\n"), code=0)
+    client.expect_held("held")

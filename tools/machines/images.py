@@ -1,0 +1,128 @@
+"""Builds the project's images with buildah, on stand-ins for the base images.
+
+No container registry is contacted. A stand-in has Debian's packages and this machine's Rust where
+the official image has its own.
+"""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+
+from tools.environments import ROOT
+from tools.machines.cache import CACHE, cached, digest_of, run
+from tools.machines.debian import root_folder
+from tools.machines.programs import DAEMON_SOURCES
+from tools.release.version import current
+
+_BASE = ("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase", "python3")
+_COMPILER = ("python3-venv", "python3-pip", "gcc", "libc6-dev")
+_TRUST = "/etc/ssl/certs/ca-certificates.crt"
+_PYTHON = """
+FROM scratch
+COPY . /
+ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin
+RUN mkdir -p /usr/local/bin && ln -s /usr/bin/python3 /usr/local/bin/python \\
+    && python -m compileall -q /usr/lib/python3.*
+"""
+_LINKER = "RUN ln -s gcc /usr/bin/cc\n"
+_RUST = """
+FROM {python}
+COPY bin/cargo bin/rustc /usr/local/rustup/bin/
+COPY lib/*.so* /usr/local/rustup/lib/
+COPY lib/rustlib/{host} /usr/local/rustup/lib/rustlib/{host}
+RUN mkdir -p /usr/local/cargo/bin && ln -s /usr/local/rustup/bin/* /usr/local/cargo/bin
+ENV CARGO_HOME=/usr/local/cargo PATH=/usr/local/cargo/bin:$PATH
+"""
+_INSTANT_RUST = """
+FROM scratch
+COPY usr/bin/busybox /bin/
+RUN ["/bin/busybox", "--install", "-s", "/bin"]
+COPY --from=ticketingd /ticketingd /compiled/bin/
+RUN echo 'cp -R /compiled /opt/ticketing' > /bin/cargo \\
+    && touch /bin/rustc && chmod +x /bin/cargo /bin/rustc && mkdir /opt
+"""
+
+
+def _buildah(*words: str | Path) -> str:
+    # The store is private, and its mounts exist only in the command's own namespace.
+    store = ("--root", CACHE / "store", "--runroot", CACHE / "store-state")
+    return run("unshare", "--mount", "buildah", *store, "--storage-driver=overlay", *words)
+
+
+def _build(tag: str, dockerfile: str | Path, context: Path, *options: str) -> None:
+    fixed = ("--quiet", "--pull-never", "--isolation=chroot", "--format=docker")
+    _buildah("build", *fixed, *options, "--file", dockerfile, "--tag", tag, context)
+    _buildah("rmi", "--prune")
+
+
+def _build_from_text(tag: str, text: str, context: Path) -> None:
+    with NamedTemporaryFile("w") as file:
+        print(text, file=file, flush=True)
+        _build(tag, file.name, context)
+
+
+def _save(image: str, tag: str, folder: Path) -> None:
+    _buildah("push", "--quiet", image, f"docker-archive:{folder / 'image.tar'}:{tag}")
+
+
+def _base_images() -> list[str]:
+    """Return the names of the images for Rust, for building with Python, and for running it."""
+    return re.findall(r"(?m)^FROM (\S+)", (ROOT / "deploy/Dockerfile").read_text("utf-8"))
+
+
+def _stand_ins() -> Path:
+    rust, python, slim = names = _base_images()
+    small = root_folder("python-root", "extract", _BASE)
+    large = root_folder("compiler-root", "extract", (*_BASE, *_COMPILER))
+    compiler = run("rustc", "-vV")
+
+    def make(_: Path) -> None:
+        _build_from_text(slim, _PYTHON, small)
+        _build_from_text(python, _PYTHON + _LINKER, large)
+        text = _RUST.format(python=python, host=re.findall("host: (.*)", compiler)[0])
+        _build_from_text(rust, text, Path(run("rustc", "--print=sysroot")))
+
+    inputs = [*names, str(small), str(large), compiler, _PYTHON, _LINKER, _RUST]
+    return cached("stand-ins", inputs, make)
+
+
+def _image(name: str, dockerfile: str, sources: Sequence[str]) -> Path:
+    def make(folder: Path) -> None:
+        # Cargo and pip must trust what this machine trusts, because it may be behind a proxy.
+        trust = f"--volume={ssl.get_default_verify_paths().cafile or _TRUST}:{_TRUST}:ro"
+        _build(name, ROOT / dockerfile, ROOT / "server", trust)
+        _save(name, f"{name}:{current()}", folder)
+
+    inputs = [str(_stand_ins()), digest_of(dockerfile, *sources)]
+    return cached(f"image-{name}", inputs, make) / "image.tar"
+
+
+def output_of_reference_image(*command: str) -> str:
+    """Run a command in the image of ticketing-server, on this computer, and return its output."""
+    sources = ("server/engine", "server/src", "server/pyproject.toml")
+    _image("ticketing-server", "deploy/Dockerfile", sources)
+    container = _buildah("from", "--pull-never", "ticketing-server")
+    try:
+        return _buildah("run", "--isolation=chroot", container, "--", *command)
+    finally:
+        _buildah("rm", container)
+
+
+def instant_rust_image() -> Path:
+    """Return a stand-in for Rust's image, with which Docker builds ticketingd's in seconds.
+
+    Compiling under emulation would take hours. This image's `cargo` therefore only copies the
+    program that buildah has compiled from the same Dockerfile.
+    """
+    daemon = _image("ticketingd", "deploy/Dockerfile.ticketingd", DAEMON_SOURCES)
+    shell = root_folder("shell-root", "extract", ["busybox-static"])
+
+    def make(folder: Path) -> None:
+        _build_from_text("instant", _INSTANT_RUST, shell)
+        _save("instant", _base_images()[0], folder)
+
+    return cached("image-rust", [str(daemon), str(shell), _INSTANT_RUST], make) / "image.tar"

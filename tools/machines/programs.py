@@ -1,0 +1,39 @@
+"""The builds of ticketingd that the machines install."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from tools import released
+from tools.environments import ROOT
+from tools.machines.cache import CACHE, cached, digest_of, run
+
+DAEMON_SOURCES = ("server/engine", "server/src/ticketing_server/web/console")
+BEFORE_THE_PACKAGE = "0985f19c"
+"""The last release whose manual installed the program and its unit by hand."""
+_CARGO = ("env", f"CARGO_TARGET_DIR={CACHE / 'target'}")
+
+
+def packages() -> Path:
+    """Return the folder with the Debian package and the archive.
+
+    The variable MACHINES_PACKAGES names a folder to test instead, such as a release's downloads.
+    """
+    if given := os.environ.get("MACHINES_PACKAGES"):
+        return Path(given).resolve()
+    return cached(
+        "packages",
+        [digest_of(*DAEMON_SOURCES, "deploy/package")],
+        lambda folder: run(*_CARGO, ROOT / "deploy/package/build", folder),
+    )
+
+
+def hand_installed_daemon() -> Path:
+    """Return the folder `programs`, as the manual of `BEFORE_THE_PACKAGE` built it."""
+
+    def make(folder: Path) -> None:
+        crate = released.export(BEFORE_THE_PACKAGE) / "server/engine/ticketingd"
+        run(*_CARGO, "cargo", "install", "--quiet", "--locked", "--root", folder, "--path", crate)
+
+    return cached("released", [BEFORE_THE_PACKAGE], make)
