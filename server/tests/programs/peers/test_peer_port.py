@@ -48,6 +48,8 @@ def unstarted(request, tmp_path: Path) -> Iterator[Beside]:
 
 @pytest.fixture
 def empty(unstarted: Beside) -> Beside:
+    # Otherwise, only one of the node's two connections might arrive, and it would close that one.
+    unstarted.listener.listen()
     unstarted.node.start()
     return unstarted
 
