@@ -73,7 +73,7 @@ pub fn holders<'py>(
 /// among the holders. Return None if the key is free and has no waiters.
 #[allow(clippy::type_complexity)]
 #[pyfunction]
-pub fn cell_of(table: &PyTable, key: &[u8]) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
+pub fn slot_of(table: &PyTable, key: &[u8]) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
     let table = table.read()?;
     let Some(cell) = table.keys.get(table.keys.find(key)) else { return Ok(None) };
     let (attached, detached) = table.queues.get(cell.queue).map_or((0, 0), |it| (it.attached(), it.detached));

@@ -339,7 +339,7 @@ mod ticketing_engine {
     const INTERFACE: u32 = 7;
 
     #[pymodule_export]
-    use super::inspect::{cell_of, counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, waiters};
+    use super::inspect::{counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, slot_of, waiters};
     #[pymodule_export]
     use super::{Inbox, PyTable};
 }
