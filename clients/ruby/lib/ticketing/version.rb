@@ -2,5 +2,5 @@
 
 module Ticketing
   # The version of this gem.
-  VERSION = '0.3.0'
+  VERSION = '0.4.0'
 end
