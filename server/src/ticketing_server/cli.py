@@ -370,12 +370,16 @@ def _write_ready_file(path: Path, running: Service) -> None:
 def _handle_signals(running: Service, stop_asked: asyncio.Event, notify_socket: str) -> None:
     loop = asyncio.get_running_loop()
 
+    has_signal = False
+
     def stop(number: signal.Signals) -> None:
-        if stop_asked.is_set():
+        nonlocal has_signal
+        if has_signal:
             # A second signal kills the process immediately, and the exit status reflects that
-            # signal.
+            # signal. An operator's `drain` doesn't count as the first.
             signal.signal(number, signal.SIG_DFL)
             os.kill(os.getpid(), number)
+        has_signal = True
         stop_asked.set()
 
     def reload() -> None:

@@ -121,5 +121,6 @@ def test_grpc_is_used_while_connect_hangs(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr(calls, "discover", lambda *_: over.wait() and None)
     with Server(admin_listen="127.0.0.1:0") as server:
         output("drain", "--address", server.values("admin-listen")[0])
+        assert server.wait() == 0
     over.set()
     assert server.log.count("admin_call") == 1

@@ -27,8 +27,9 @@ from ticketing_server.testing import STOP_TIMEOUT_S, Certificates, ServerBroken,
 
 from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
+from tests.programs.admin_tool import at, output
 from tests.programs.marks import only_python
-from tests.programs.servers import CONSOLE, PYTHON, Server, program_name, run
+from tests.programs.servers import ADMIN, CONSOLE, PYTHON, Server, program_name, run
 
 SECRET = "0123456789abcdef0123456789abcdef"
 CONSOLE_SCRIPT = (
@@ -157,22 +158,37 @@ class TestExitCodes:
             server.send_signal(signal.SIGINT)
             assert server.wait() == 0
 
+    @staticmethod
+    def delay_the_shutdown(client: PlainClient) -> None:
+        """Send requests, and never read the replies."""
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
+        client.socket.setblocking(False)
+        pings = (bytes([c.OP_PING, 0, 8]) + bytes(8)) * 10_000
+        rest = b""
+        while select.select([], [client.socket], [], 2.0)[1]:
+            rest = rest or pings
+            rest = rest[client.socket.send(rest) :]
+
     @pytest.mark.slow
     def test_a_second_signal_ends_at_once(self) -> None:
         with Server() as server, PlainClient(server.address) as client:
-            # Delay the graceful shutdown by sending requests and never reading the replies.
-            client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
-            client.socket.setblocking(False)
-            pings = (bytes([c.OP_PING, 0, 8]) + bytes(8)) * 10_000
-            rest = b""
-            while select.select([], [client.socket], [], 2.0)[1]:
-                rest = rest or pings
-                rest = rest[client.socket.send(rest) :]
+            self.delay_the_shutdown(client)
             server.send_signal(signal.SIGTERM)
             eventually(lambda: " info draining" in server.log, "a drain was to begin")
             server.send_signal(signal.SIGTERM)
             assert server.wait() == -signal.SIGTERM
             assert "stopped" not in server.log
+
+    @pytest.mark.slow
+    def test_the_first_signal_after_a_drain_is_no_second_one(self) -> None:
+        with Server(**ADMIN) as server:
+            with PlainClient(server.address) as client:
+                self.delay_the_shutdown(client)
+                output("drain", *at(server))
+                server.logs(" info draining")
+                server.send_signal(signal.SIGTERM)
+            assert server.wait() == 0
+            assert server.log.endswith(" info stopped\n")
 
 
 class TestSubcommands:
