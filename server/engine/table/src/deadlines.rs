@@ -9,6 +9,9 @@ pub const NEVER: u64 = 1 << 63;
 /// The maximum number of entries in one heap.
 const HEAP_ENTRIES: usize = 1 << 14;
 const STALE_MIN: usize = 256;
+/// The newest heap is cleaned up whenever it has grown by this much. Most of those items have ended by then, so the
+/// older heaps get few stale entries, and seldom need a look.
+const FRESH_MAX: usize = HEAP_ENTRIES / 4;
 /// The number of stale entries above which even a large table is cleaned up. The limit is
 /// needed because `first_due` may have to skip all of them at once.
 const STALE_MAX: usize = 1 << 17;
@@ -39,6 +42,8 @@ type Heap = BinaryHeap<Reverse<Entry>>;
 pub struct Deadlines {
     /// The heap that receives new entries.
     newest: Heap,
+    /// The entries that were added since it was cleaned up.
+    fresh: usize,
     /// The heaps that no longer receive entries, oldest first.
     older: VecDeque<Heap>,
     /// A lower bound on all deadlines: no item expires before this time.
@@ -47,14 +52,16 @@ pub struct Deadlines {
 
 impl Deadlines {
     pub fn new() -> Self {
-        Deadlines { newest: Heap::new(), older: VecDeque::new(), floor_ns: 0 }
+        Deadlines { newest: Heap::new(), fresh: 0, older: VecDeque::new(), floor_ns: 0 }
     }
 
     #[inline(always)]
     pub fn add(&mut self, due_ns: u64, order: u64, item: u32) {
         if self.newest.len() == HEAP_ENTRIES {
             self.older.push_back(take(&mut self.newest));
+            self.fresh = 0;
         }
+        self.fresh += 1;
         self.newest.push(Reverse(Entry { due_ns, order, item }));
     }
 
@@ -95,6 +102,10 @@ impl Deadlines {
     /// Remove some stale entries if there are too many. `valid` is the number of valid entries, and
     /// `work` is how much the table has done since the last call.
     pub fn tidy(&mut self, valid: usize, work: usize, is_valid: impl Fn(&Entry) -> bool) {
+        if self.fresh >= FRESH_MAX {
+            self.newest.retain(|Reverse(entry)| is_valid(entry));
+            self.fresh = 0;
+        }
         for _ in 0..TIDIED_HEAPS_MAX.min(1 + work / WORK_PER_HEAP) {
             // Count the space that the heaps occupy, so that nearly empty heaps are merged too.
             let space = self.older.len() * HEAP_ENTRIES + self.newest.len();
@@ -108,7 +119,7 @@ impl Deadlines {
             entries.sort_unstable_by_key(|&Reverse(entry)| entry);
             entries.dedup();
             if is_newest {
-                self.newest = entries.into();
+                (self.newest, self.fresh) = (entries.into(), 0);
                 break;
             }
             for Reverse(Entry { due_ns, order, item }) in entries {

@@ -11,7 +11,7 @@ use crate::slab::{Slab, NONE};
 
 /// The maximum length of a key that is stored inline. A UUID string fits within this limit.
 const SHORT_BYTES: usize = 38;
-/// The number of keys that fit into the index before it is split.
+/// The number of young keys in the index.
 const INDEX_ROOM: usize = 7168;
 const RECENT: usize = 4096;
 

@@ -23,9 +23,9 @@ use super::{Locked, LOCK};
 use crate::driver::shortage;
 use crate::driver::threads::Worker;
 
-/// New files are filled with zeros in pieces of this size, which limits how long that delays a log sync.
+/// New files are filled with this many zeros at a time.
 const CHUNK_BYTES: usize = 128 << 10;
-/// Large files are synced in pieces of this size, for the same reason.
+/// Large files are synced in pieces of this size, which limits how long they delay a log sync.
 const PIECE_BYTES: usize = 512 << 10;
 /// Freeing a whole segment at once can block the disk for tens of milliseconds.
 const FREED_PIECE_BYTES: usize = 2 << 20;
@@ -209,7 +209,7 @@ impl Directory for RealDirectory {
         // If the disk is nearly full, the new file needs the space of the deleted ones.
         self.freeing.wait();
         let file = self.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)?;
-        let (zeros, mut pace) = (vec![0; size.min(CHUNK_BYTES)], Pace::new(&file, CHUNK_BYTES));
+        let (zeros, mut pace) = (vec![0; size.min(CHUNK_BYTES)], Pace::new(&file, PIECE_BYTES));
         for offset in (0..size).step_by(CHUNK_BYTES) {
             file.write_all_at(&zeros[..CHUNK_BYTES.min(size - offset)], offset as u64)?;
             pace.changed(CHUNK_BYTES)?;
