@@ -14,13 +14,17 @@ from ticketing_server.raft.messages import HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 
-from tests.programs.flood import acquire, flooder, frame, long_keys
+from tests.programs.flood import HOUR_MS, acquire, flooder, frame, long_keys
 from tests.programs.servers import Server
 
 FILLER = [acquire(1 + number, *long_keys(0, 16), wait_ms=0) for number in range(100)]
 """Requests that add 200 KB to the log, but at most one ticket to the table."""
 LARGE_TABLE_SETS = 3_200
-"""With this many sets of 16 keys, a snapshot is made by replaying the log."""
+"""With this many sets of 16 keys, the Python server replays its log for a snapshot, and ticketingd
+copies its table in several steps."""
+LONG_QUEUE = 10_100
+"""With this many waiters, both servers replay their log for a snapshot."""
+KEEPS_WAITERS = {"reattach_grace": "1h"}
 
 
 def durable(path: Path, program: list[str] | None = None, **settings: str) -> Server:
@@ -52,6 +56,14 @@ def make_table_large(server: Server) -> None:
     with flooder(server) as client:
         ops = client.execute(acquire(1 + at, *keys, wait_ms=0) for at, keys in enumerate(sets))
     assert ops == bytes([c.REPLY_GRANTED]) * LARGE_TABLE_SETS
+
+
+def make_queue_long(server: Server, waiters: int = LONG_QUEUE) -> None:
+    """Add one ticket and its waiters, which stay if the server has `KEEPS_WAITERS`."""
+    with flooder(server) as client:
+        client.hold(b"queue", lease_ms=HOUR_MS)
+        client.socket.sendall(b"".join(acquire(1_000 + at, b"queue") for at in range(waiters)))
+        assert client.execute([inspect(1, b"queue")]) == bytes([c.REPLY_HOLDERS])
 
 
 def outrun_the_trailing_log(leader: Server) -> None:

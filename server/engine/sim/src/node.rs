@@ -30,6 +30,9 @@ use crate::values::{field, As, Object};
 use crate::views::{RaftView, ReplicaView};
 use crate::{entropy_of, guarded};
 
+/// The simulator's tables are small, and their copies must still take several turns.
+const STEP_BYTES: usize = 100;
+
 #[derive(Default)]
 pub struct Socket {
     /// How much of the connection's unsent output `take_outputs` has already returned.
@@ -101,7 +104,7 @@ impl PyNode {
             succession: field!(settings, succession),
             timing,
             windows,
-            policy: SnapshotPolicy { cached_bytes, ..policy },
+            policy: SnapshotPolicy { cached_bytes, step_bytes: STEP_BYTES, ..policy },
         };
         let ((writer, lines), wall_ms) = (channel(), Rc::new(Cell::new(0)));
         let clock = wall_ms.clone();

@@ -220,7 +220,7 @@ impl FromPython for Payload {
     }
 }
 
-// Python has no `cached_bytes`, and says "never" with a negative `copy_cost`. Its `bytes_max` limits the memory of
+// Python has no `cached_bytes` or `step_bytes`, and says "never" with a negative `copy_cost`. Its `bytes_max` limits the memory of
 // payloads, which the Rust node evicts.
 
 impl ToPython for SnapshotPolicy {

@@ -213,7 +213,7 @@ impl Table {
         let client = self.links[link].client;
         let held = self.owned(named.cells[0], client, request_id);
         if held != NONE && self.tickets[held].keys.cells() == named.cells() {
-            self.tickets[held].began_ns = now;
+            self.tickets.change(held, &self.keys).began_ns = now;
             self.set_lease_end(held, self.lease_end(held).max(now + u64::from(lease_ms) * MS));
             wire::granted(&mut self.links[link].out, request_id, self.tickets[held].token, 0);
             self.counts.count(op, Answer::Granted);
@@ -342,7 +342,7 @@ impl Table {
         }
         let end_ns = self.lease_end(ticket).max(now + u64::from(lease_ms) * MS);
         self.set_lease_end(ticket, end_ns);
-        self.tickets[ticket].client = self.links[link].client;
+        self.tickets.change(ticket, &self.keys).client = self.links[link].client;
         let left_ms = u32::try_from((end_ns - now) / MS).unwrap_or(u32::MAX);
         wire::reply(&mut self.links[link].out, wire::EXTENDED, request_id, &left_ms.to_be_bytes());
         self.counts.count(Op::Extend, Answer::Extended);

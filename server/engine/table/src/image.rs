@@ -21,7 +21,7 @@ const LINK_LEAVES: u8 = 2;
 const HAS_WAIT: u8 = 4;
 const LOOKS_AGAIN: u8 = 1;
 const HOLDS_BACK: u8 = 2;
-const TICKET_BYTES: usize = 66;
+pub(crate) const TICKET_BYTES: usize = 66;
 
 fn put(image: &mut Vec<u8>, numbers: &[u64]) {
     for number in numbers {
@@ -34,50 +34,74 @@ fn put_text(image: &mut Vec<u8>, text: &[u8]) {
     image.extend_from_slice(text);
 }
 
-fn put_keys(image: &mut Vec<u8>, keys: &Keys, cells: &[u32]) {
+fn put_keys<'a>(image: &mut Vec<u8>, cells: &[u32], key_of: impl Fn(u32) -> &'a [u8]) {
     image.push(cells.len() as u8);
     for &cell in cells {
-        put_text(image, keys.bytes(cell));
+        put_text(image, key_of(cell));
     }
 }
 
-fn put_keys_and_limit(image: &mut Vec<u8>, table: &Table, names: &Names) {
-    put_keys(image, &table.keys, names.cells());
-    if table.version >= SHARING_VERSION {
+fn put_keys_and_limit<'a>(image: &mut Vec<u8>, version: u8, names: &Names, key_of: impl Fn(u32) -> &'a [u8]) {
+    put_keys(image, names.cells(), key_of);
+    if version >= SHARING_VERSION {
         image.extend_from_slice(&names.limit().to_be_bytes());
     }
 }
 
+pub(crate) fn put_ticket<'a>(image: &mut Vec<u8>, version: u8, ticket: &Ticket, key_of: impl Fn(u32) -> &'a [u8]) {
+    let Ticket { token, owner, request_id, client, deadline_ns, began_ns, .. } = *ticket;
+    image.extend_from_slice(
+        [token, owner, request_id, client, deadline_ns, began_ns].map(u64::to_be_bytes).as_flattened(),
+    );
+    put_keys_and_limit(image, version, &ticket.keys, key_of);
+}
+
 /// Serialise a table to bytes.
 pub fn dump(table: &Table) -> Vec<u8> {
-    let mut image = Vec::with_capacity(256 + table.tickets.len() * TICKET_BYTES);
+    let mut image = Vec::new();
     put_head(&mut image, table);
     let mut tickets: Vec<(u64, u32)> = table.tickets.iter().map(|(number, it)| (it.token, number)).collect();
     tickets.sort_unstable();
-    for (token, number) in tickets {
-        let ticket = &table.tickets[number];
-        let times = [ticket.deadline_ns, ticket.began_ns];
-        put(&mut image, &[token, ticket.owner, ticket.request_id, ticket.client]);
-        put(&mut image, &times);
-        put_keys_and_limit(&mut image, table, &ticket.keys);
+    for (_, number) in tickets {
+        put_ticket(&mut image, table.version, &table.tickets[number], |cell| table.keys.bytes(cell));
     }
-    let mut number = table.line.first;
+    put_queues(&mut image, table);
+    image
+}
+
+/// Begin to append what `dump` would return now, in place of any such dump that is under way. This takes time for
+/// each waiter and connection, but not for the tickets.
+pub fn begin_dump(table: &mut Table, image: &mut Vec<u8>) {
+    let mut queues = Vec::new();
+    put_head(image, table);
+    put_queues(&mut queues, table);
+    table.tickets.begin_copy(table.version, table.last_token, queues);
+}
+
+/// Do the work for about `step_bytes` of the image, and return whether it is complete. The table may change
+/// between the calls.
+pub fn continue_dump(table: &mut Table, image: &mut Vec<u8>, step_bytes: usize) -> bool {
+    table.tickets.continue_copy(&table.keys, image, step_bytes)
+}
+
+fn put_queues(image: &mut Vec<u8>, table: &Table) {
+    let (mut number, key_of) = (table.line.first, |cell| table.keys.bytes(cell));
     while number != NONE {
         let waiter = &table.waiters[number];
-        put_waiter(&mut image, table, waiter);
-        put_keys_and_limit(&mut image, table, &waiter.keys);
+        put_waiter(image, table, waiter);
+        put_keys_and_limit(image, table.version, &waiter.keys, key_of);
         number = waiter.after;
     }
     if table.version >= SHARING_VERSION {
         image.extend_from_slice(&(table.sharing.pending.len() as u32).to_be_bytes());
         for &cell in table.sharing.pending.values() {
-            put_keys(&mut image, &table.keys, &[cell]);
+            put_keys(image, &[cell], key_of);
         }
     }
-    image
 }
 
 fn put_head(image: &mut Vec<u8>, table: &Table) {
+    image.reserve(256 + table.tickets.len() * TICKET_BYTES);
     image.push(table.version);
     put(image, &table.limits.0);
     let has_grace = table.grace_until.is_some();

@@ -27,6 +27,7 @@ pub mod sharing;
 pub mod slab;
 mod spare;
 pub mod table;
+pub mod tickets;
 pub mod trim;
 mod waiters;
 pub mod wire;

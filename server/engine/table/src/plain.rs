@@ -50,7 +50,7 @@ impl Table {
                         }
                     };
                     let cell = keys.remove_if(key, command.operand, is_plain)?;
-                    counts.hold.add(now.saturating_sub(tickets.remove(cell.ticket).began_ns));
+                    counts.hold.add(now.saturating_sub(tickets.remove(cell.ticket, |_| key).began_ns));
                     wire::reply(&mut out, wire::RELEASED, request_id, &[]);
                     released += 1;
                 }

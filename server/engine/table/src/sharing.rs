@@ -120,7 +120,7 @@ impl Table {
             group = holders.add(self.spare.take_holders());
             self.keys[cell].ticket = number;
         }
-        let (ticket, holders) = (&mut self.tickets[number], &mut holders[group]);
+        let (ticket, holders) = (self.tickets.change(number, &self.keys), &mut holders[group]);
         ticket.keys = Names::Shared { cell, limit, holders: group };
         holders.tickets.insert(ticket.token, number);
         match holders.place_of(limit) {

@@ -137,6 +137,11 @@ impl<T> Slab<T> {
         self.chunks.len()
     }
 
+    /// An index above those of all items.
+    pub(crate) fn end(&self) -> u32 {
+        (self.chunks.len() as u32) << CHUNK_BITS
+    }
+
     pub(crate) fn in_chunk(&self, chunk: usize) -> impl Iterator<Item = &T> {
         self.chunks[chunk].entries.iter().filter_map(|entry| match entry {
             Entry::Used(item) => Some(item),

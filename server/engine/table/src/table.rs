@@ -16,6 +16,7 @@ use crate::queues::{Line, Link, Queue, Requests, Waiter};
 use crate::sharing::Sharing;
 use crate::slab::{Slab, NONE};
 use crate::spare::Spare;
+use crate::tickets::Tickets;
 use crate::wire;
 
 pub const MS: u64 = 1_000_000;
@@ -68,7 +69,7 @@ pub struct Ticket {
 
 pub struct Table {
     pub keys: Keys,
-    pub tickets: Slab<Ticket>,
+    pub tickets: Tickets,
     pub queues: Slab<Queue>,
     pub waiters: Slab<Waiter>,
     pub line: Line,
@@ -127,7 +128,7 @@ impl Table {
     pub fn new(last_token: u64, limits: Limits) -> Self {
         Table {
             keys: Keys::new(),
-            tickets: Slab::new(),
+            tickets: Tickets::new(),
             queues: Slab::new(),
             waiters: Slab::new(),
             line: Line::new(),
@@ -308,7 +309,7 @@ impl Table {
     }
 
     pub fn set_lease_end(&mut self, number: u32, deadline_ns: u64) {
-        let ticket = &mut self.tickets[number];
+        let ticket = self.tickets.change(number, &self.keys);
         if ticket.deadline_ns != deadline_ns {
             ticket.deadline_ns = deadline_ns;
             self.leases.add(deadline_ns, ticket.token, number);
@@ -318,7 +319,7 @@ impl Table {
     /// Remove a ticket and return it. The caller must pass its keys to `hand_on`.
     #[inline(always)]
     pub fn end(&mut self, number: u32, reason: End, now: u64) -> Ticket {
-        let ticket = self.tickets.remove(number);
+        let ticket = self.tickets.remove(number, |cell| self.keys.bytes(cell));
         let cells = ticket.keys.cells();
         self.work += cells.len();
         self.held_keys -= cells.len();

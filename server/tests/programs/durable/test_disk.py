@@ -15,9 +15,12 @@ from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import (
     FILLER,
+    KEEPS_WAITERS,
     LARGE_TABLE_SETS,
+    LONG_QUEUE,
     answer,
     durable,
+    make_queue_long,
     make_table_large,
 )
 from tests.programs.flood import HOUR_MS, acquire, flooder, release
@@ -96,11 +99,17 @@ def grow_until_snapshot(server: Server, path: Path) -> Path:
 
 @pytest.mark.slow
 @starts_both
-@pytest.mark.parametrize("is_large", [False, True], ids=["small", "large"])
-def test_a_snapshot_replaces_the_log(is_large: bool, program: list[str], tmp_path: Path) -> None:
-    with durable(tmp_path) as server:
-        if is_large:
-            make_table_large(server)
+@pytest.mark.parametrize(
+    ("fill", "tickets", "waiters"),
+    [(None, 0, 0), (make_table_large, LARGE_TABLE_SETS, 0), (make_queue_long, 1, LONG_QUEUE)],
+    ids=["small", "large", "long queue"],
+)
+def test_a_snapshot_replaces_the_log(
+    fill, tickets: int, waiters: int, program: list[str], tmp_path: Path
+) -> None:
+    with durable(tmp_path, **KEEPS_WAITERS) as server:
+        if fill:
+            fill(server)
         # The second snapshot builds on the first.
         for key in (b"first", b"second"):
             assert answer(server, key) == c.REPLY_GRANTED
@@ -114,14 +123,15 @@ def test_a_snapshot_replaces_the_log(is_large: bool, program: list[str], tmp_pat
             server.program = command
             server.start()
             assert answer(server, b"first") == answer(server, b"second") == c.REPLY_TIMED_OUT
-            assert gauge(server, "tickets") == 3 + is_large * LARGE_TABLE_SETS
+            assert gauge(server, "tickets") == 3 + tickets
+            assert gauge(server, "waiters") == waiters
 
 
 @pytest.mark.slow
 @only_ticketingd("tests/driver has the Python server's test.")
 def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path) -> None:
-    with durable(tmp_path) as server:
-        make_table_large(server)
+    with durable(tmp_path, **KEEPS_WAITERS) as server:
+        make_queue_long(server)
         file = grow_until_snapshot(server, tmp_path)
         server.terminate()
         server.start()
@@ -130,8 +140,8 @@ def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path) -> None:
         assert "a new snapshot is made from memory; check the disk" in server.log
         server.kill()
         server.start()
-        assert answer(server, b"0/0") == c.REPLY_TIMED_OUT
-        assert gauge(server, "tickets") == 1 + LARGE_TABLE_SETS
+        assert answer(server, b"queue") == c.REPLY_TIMED_OUT
+        assert gauge(server, "waiters") == LONG_QUEUE
 
 
 @pytest.mark.parametrize("grace", ["1h", "1ms"])

@@ -34,7 +34,7 @@ WEIGHTS = (4, 2, 2, 1)
 """How often each moment is drawn, once both servers have been killed at each."""
 HELD_MAX = 2_000
 LARGE_FROM_TURN = 165
-"""From here on, snapshots are made by replaying the log, which makes each turn much slower."""
+"""From here on, the table is large, so its snapshots take longer, and each turn is much slower."""
 FILLERS = 4
 """Each client has only a share of an entry, so it takes several to fill the log quickly."""
 

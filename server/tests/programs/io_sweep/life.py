@@ -28,7 +28,7 @@ from ticketing_server.testing import ClusterProcesses, ServerProcess
 
 from tests.patience import WAIT_S, eventually, readiness
 from tests.plain_client import SIGN_OF_LIFE, PlainClient
-from tests.programs.durable_servers import FILLER, make_table_large
+from tests.programs.durable_servers import FILLER, KEEPS_WAITERS, make_queue_long
 from tests.programs.flood import HOUR_MS, acquire, flooder, long_keys
 from tests.programs.io_sweep.tracer import thread_states
 from tests.programs.servers import gauge
@@ -66,6 +66,8 @@ class Life:
         self.secret, self.secret_file = "", folder / "secrets"
         self.data = folder / ("0" if step.is_in_cluster else "alone")
         settings = {"admin_listen": "127.0.0.1:0"} if step.has_admin_port or has_admin_port else {}
+        if step.prepare is _long_queue:
+            settings |= KEEPS_WAITERS
         if step.has_secret:
             self.secret, settings["secret_file"] = OLD_SECRET, str(self.secret_file)
             self.secret_file.write_text(f"old {OLD_SECRET}\n")
@@ -368,9 +370,9 @@ def _reload(life: Life) -> None:
     life.until(accepts_new_secret, "the new secret is accepted")
 
 
-def _large_table(life: Life) -> None:
+def _long_queue(life: Life) -> None:
     life.start(life.node)
-    make_table_large(life.leader())
+    make_queue_long(life.leader())
 
 
 def _meet_peers(life: Life) -> None:
@@ -428,7 +430,7 @@ STEPS = (
     Step("restart", _start, is_start=True),
     Step("reload", _reload, kinds=("open", "read", "thread"), has_secret=True),
     _with_admin("snapshot", _snapshot, prepare=_outrun_followers),
-    _with_admin("replay", _snapshot, prepare=_large_table, kinds=("open", "read", "thread")),
+    _with_admin("replay", _snapshot, prepare=_long_queue, kinds=("open", "read", "thread")),
     Step("found", _meet_peers, kinds=_ALL, peers=2),
     Step("follow-log", _meet_peers, _behind(0, "log"), peers=1),
     Step("send-log", _meet_peers, _behind(1, "log"), ("open", "read", "thread"), peers=1),

@@ -15,9 +15,12 @@ from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
 from tests.programs.admin_tool import admin, back_up
 from tests.programs.durable_servers import (
     FILLER,
+    KEEPS_WAITERS,
     LARGE_TABLE_SETS,
+    LONG_QUEUE,
     answer,
     durable,
+    make_queue_long,
 )
 from tests.programs.flood import acquire, cancel, flooder, long_keys
 from tests.programs.marks import only_ticketingd
@@ -127,15 +130,22 @@ def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
 
 
 @only_ticketingd("The Python server keeps its log's entries in memory.")
-@pytest.mark.parametrize("sets", [LARGE_TABLE_SETS, 16_000], ids=["quick to copy", "huge"])
-def test_the_log_is_bounded_although_the_replay_never_ends(sets: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("sets", "waiters"),
+    [(16_000, 0), (0, LONG_QUEUE), (0, 5 * LONG_QUEUE)],
+    ids=["only tickets", "quick to copy", "huge"],
+)
+def test_the_log_is_bounded_although_the_replay_never_ends(
+    sets: int, waiters: int, tmp_path: Path
+) -> None:
     def size() -> int:
         return sum(file.stat().st_size for file in tmp_path.glob("wal-*") if file.exists())
 
-    with durable(tmp_path) as server:
+    with durable(tmp_path, **KEEPS_WAITERS) as server:
         hold_sets(server, sets, key_bytes=8)
+        make_queue_long(server, waiters)
         with injected(server.pid, "pread64", "delay_enter=600s"):
-            if sets == LARGE_TABLE_SETS:
+            if waiters <= LONG_QUEUE:
                 fill_log(server, lambda: gauge(server, "snapshot_duration_seconds_count") >= 2)
                 assert "log_limit" not in server.log
             else:

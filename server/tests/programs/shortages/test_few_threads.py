@@ -13,8 +13,10 @@ from ticketing_server.testing import ServerBroken, start_together
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.durable_servers import (
     FILLER,
+    KEEPS_WAITERS,
     answer,
     durable,
+    make_queue_long,
     make_table_large,
     outrun_the_trailing_log,
 )
@@ -97,8 +99,8 @@ def test_followers_catch_up_from_a_large_snapshot(tmp_path: Path) -> None:
 
 @only_ticketingd("The Python server needs a new process for that.")
 def test_ticketingd_replays_its_log_for_a_snapshot(tmp_path: Path) -> None:
-    with durable(tmp_path) as server, ExitStack() as stack:
-        make_table_large(server)
+    with durable(tmp_path, **KEEPS_WAITERS) as server, ExitStack() as stack:
+        make_queue_long(server)
         refuse_threads(stack, server)
         while not list(tmp_path.glob("snapshot-*")):
             outrun_the_trailing_log(server)

@@ -18,6 +18,10 @@ const COUNT_END: u64 = 1 << 62;
 /// Tokens start from the clock or from `--tokens-above`, which both stay far below this.
 pub const TOKEN_END: u64 = 3 * COUNT_END;
 
+/// The most that a key or a shared ticket, and a unit of `Replica::copy_cost`, add to a snapshot.
+const KEY_BYTES: usize = 200;
+const COST_BYTES: usize = 1_000;
+
 pub type Checksum = [u8; CHECKSUM_BYTES];
 
 pub struct Replica {
@@ -119,18 +123,31 @@ impl Replica {
         self.apply(entry).map(|()| self.forget_results())
     }
 
-    /// Return an estimate of how long `dump` takes. `SnapshotPolicy::copy_cost` has the same unit.
+    /// Return an estimate of how long `begin_dump` takes. `SnapshotPolicy::copy_cost` has the same unit.
     pub fn copy_cost(&self) -> usize {
-        let table = &self.table;
-        (table.keys.len() + table.sharing.tickets) / 5 + table.waiters.len() + table.connections.len()
+        self.table.waiters.len() + self.table.connections.len()
+    }
+
+    /// Return the most that `dump` needs, apart from waiting sets.
+    pub fn most_bytes(&self) -> usize {
+        KEY_BYTES * (self.table.keys.len() + self.table.sharing.tickets) + COST_BYTES * self.copy_cost()
+    }
+
+    fn head(&self) -> Vec<u8> {
+        [[self.index, self.term, self.stamp].map(u64::to_be_bytes).as_flattened(), &self.checksum].concat()
     }
 
     /// Serialise the whole state. Replicas in the same state produce identical bytes.
     pub fn dump(&self) -> Vec<u8> {
-        let numbers = [self.index, self.term, self.stamp].map(u64::to_be_bytes);
         let mut dumped = image::dump(&self.table);
-        dumped.splice(..0, [numbers.as_flattened(), &self.checksum].concat());
+        dumped.splice(..0, self.head());
         dumped
+    }
+
+    /// Begin to append what `dump` would return now. `image::continue_dump` does the rest.
+    pub fn begin_dump(&mut self, dumped: &mut Vec<u8>) {
+        dumped.extend(self.head());
+        image::begin_dump(&mut self.table, dumped);
     }
 
     pub fn load(dumped: &[u8]) -> Result<Self, String> {

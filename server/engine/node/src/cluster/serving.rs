@@ -296,6 +296,11 @@ impl<S> Dispatcher<S, Serving> {
         &self.mode.replica
     }
 
+    /// This is only for a snapshot, which doesn't change the state.
+    pub(super) fn replica_to_copy(&mut self) -> &mut Replica {
+        &mut self.mode.replica
+    }
+
     pub(super) fn install(&mut self, replica: Replica) {
         self.mode.replica = replica;
     }

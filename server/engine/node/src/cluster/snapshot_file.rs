@@ -1,5 +1,8 @@
 //! Reads and writes snapshot files: Raft metadata and the serialised replica.
 
+use blake2b_simd::{blake2b, Hash};
+use crc32fast::Hasher;
+use ticketing_table::image;
 use ticketing_table::table::TABLE_VERSION;
 
 use super::replica::{Checksum, Replica};
@@ -16,21 +19,66 @@ pub const PIECE_BYTES: usize = 256 << 10;
 
 /// Return the file of a snapshot of `replica`, which belongs to a cluster with this configuration.
 pub fn encode(replica: &Replica, configuration: &Configuration) -> Vec<u8> {
+    encode_as(&meta_of(replica, configuration), replica)
+}
+
+fn meta_of(replica: &Replica, configuration: &Configuration) -> Snapshot {
     let Replica { index, term, stamp, .. } = *replica;
-    encode_as(&Snapshot { index, term, stamp, configuration: configuration.clone() }, replica)
+    Snapshot { index, term, stamp, configuration: configuration.clone() }
 }
 
 pub(super) fn encode_as(meta: &Snapshot, replica: &Replica) -> Vec<u8> {
+    // The image may be large, so the header is put in front of it without a second copy.
+    let mut file = replica.dump();
+    file.splice(..0, header(meta, file.len()));
+    with_crc(file)
+}
+
+fn header(meta: &Snapshot, image_bytes: usize) -> Vec<u8> {
     let Configuration { cluster_id, members, slots } = &meta.configuration;
     assert_eq!(cluster_id.len(), CLUSTER_ID_BYTES, "a snapshot must belong to a cluster");
     let numbers = [meta.index, meta.term, meta.stamp].map(u64::to_be_bytes);
     let counts = [*slots, members.len()].map(|count| u8::try_from(count).expect("a small cluster"));
-    // The image may be large, so the header is put in front of it without a second copy.
-    let mut file = replica.dump();
-    let length = (file.len() as u64).to_be_bytes();
-    let head = [SNAPSHOT_MAGIC, numbers.as_flattened(), cluster_id, &counts, &encode_members(members), &length];
-    file.splice(..0, head.concat());
-    with_crc(file)
+    let length = (image_bytes as u64).to_be_bytes();
+    [SNAPSHOT_MAGIC, numbers.as_flattened(), cluster_id, &counts, &encode_members(members), &length].concat()
+}
+
+/// The file that `encode` would have returned at one moment, made in steps while the replica applies further entries.
+pub struct Copy {
+    pub file: Vec<u8>,
+    pub is_complete: bool,
+    meta: Snapshot,
+    header_bytes: usize,
+    /// The header has the image's size, so it enters the CRC last.
+    image_crc: Hasher,
+    /// The builds for tests and the simulator check every copy against `encode`.
+    expected: Option<Hash>,
+}
+
+impl Copy {
+    pub fn begin(replica: &mut Replica, configuration: &Configuration) -> Self {
+        let meta = meta_of(replica, configuration);
+        let expected = cfg!(debug_assertions).then(|| blake2b(&encode_as(&meta, replica)));
+        let (mut file, mut image_crc) = (header(&meta, 0), Hasher::new());
+        let header_bytes = file.len();
+        replica.begin_dump(&mut file);
+        image_crc.update(&file[header_bytes..]);
+        Copy { file, is_complete: false, meta, header_bytes, image_crc, expected }
+    }
+
+    pub fn step(&mut self, replica: &mut Replica, step_bytes: usize) {
+        let before = self.file.len();
+        self.is_complete = image::continue_dump(&mut replica.table, &mut self.file, step_bytes);
+        self.image_crc.update(&self.file[before..]);
+        if self.is_complete {
+            let (header, mut crc) = (header(&self.meta, self.file.len() - self.header_bytes), Hasher::new());
+            self.file[..self.header_bytes].copy_from_slice(&header);
+            crc.update(&header);
+            crc.combine(&self.image_crc);
+            self.file.extend(crc.finalize().to_be_bytes());
+            assert!(self.expected.is_none_or(|hash| hash == blake2b(&self.file)), "a copy must equal the table");
+        }
+    }
 }
 
 /// Return the metadata and the serialised replica in a snapshot file.

@@ -1,22 +1,21 @@
-//! Decides when and how a node takes a snapshot. It dumps a small lock table itself. For a large one,
-//! another thread replays the log onto the previous snapshot, and the checksums must agree. If that thread
-//! fails, or is late and a dump is still quick, the node dumps the table after all.
+//! Decides when and how a node takes a snapshot. It copies its lock table itself: the waiters and connections at
+//! once, and the tickets in steps between its turns. If the first step would take long, another thread replays the log
+//! onto the previous snapshot instead, and the checksums must agree. If that thread fails, or is late and the first
+//! step is still quick, the node copies the table after all.
 
 use ticketing_table::deadlines::NEVER;
 
 use super::log_room::{LogRoom, DUE, LATE};
 use super::replica::{Checksum, Replica};
-use super::snapshot_file;
+use super::snapshot_file::Copy;
 use super::values::{Compacted, NodeSettings, SnapshotPolicy};
 use crate::fields::hex;
 use crate::raft::core::Raft;
 use crate::raft::messages::{Entry, Snapshot};
 use crate::SECOND;
 
-/// A dump of up to this many times `SnapshotPolicy::copy_cost` is too short to cause an election.
+/// A step of up to this many times `SnapshotPolicy::copy_cost` is too short to cause an election.
 const QUICK_COSTS: usize = 5;
-/// The most that a unit of `Replica::copy_cost` adds to a snapshot, apart from waiting sets.
-const BYTES_PER_COST: usize = 1_000;
 const RETRY_NS: u64 = SECOND;
 
 /// The snapshot in progress.
@@ -25,8 +24,8 @@ struct Begun {
     checksum: Checksum,
     /// See `LogRoom::position`.
     position: u64,
-    /// Its file, if the node has dumped the table itself. The entry may not be on disk yet.
-    copy: Option<Vec<u8>>,
+    /// Its file, if the node copies the table itself. The entry may not be on disk yet.
+    copy: Option<Copy>,
 }
 
 pub struct Snapshots {
@@ -101,7 +100,7 @@ impl Snapshots {
     }
 
     /// Replace the whole log with a snapshot from memory. Return false if that is under way.
-    pub fn replace_log(&mut self, raft: &Raft, replica: &Replica) -> bool {
+    pub fn replace_log(&mut self, raft: &Raft, replica: &mut Replica) -> bool {
         if std::mem::replace(&mut self.is_log_bad, true) && self.has_copy() {
             return false;
         }
@@ -112,11 +111,11 @@ impl Snapshots {
     /// The disk space that the next snapshot may need, or None if it would free nothing.
     pub fn reserved_bytes(&self, raft: &Raft, replica: &Replica) -> Option<usize> {
         let frees_some = self.unstored.is_some() || replica.index > raft.log.base_index();
-        frees_some.then(|| self.file_bytes.max(BYTES_PER_COST * replica.copy_cost()))
+        frees_some.then(|| self.file_bytes.max(replica.most_bytes()))
     }
 
     /// Replace the file of the snapshot at `index` from memory. Return false if that is done or under way.
-    pub fn file_is_bad(&mut self, raft: &Raft, replica: &Replica, index: u64) -> bool {
+    pub fn file_is_bad(&mut self, raft: &Raft, replica: &mut Replica, index: u64) -> bool {
         if self.is_file_bad || raft.snapshot.as_ref().is_none_or(|snapshot| snapshot.index != index) {
             return false;
         }
@@ -144,33 +143,44 @@ impl Snapshots {
         self.begun.is_some()
     }
 
+    /// Return whether `advance` has more steps to take.
+    pub fn is_copying(&self) -> bool {
+        self.begun.as_ref().and_then(|begun| begun.copy.as_ref()).is_some_and(|copy| !copy.is_complete)
+    }
+
     fn has_copy(&self) -> bool {
         self.begun.as_ref().is_some_and(|begun| begun.copy.is_some())
     }
 
     /// Start a snapshot if one is due, or continue the one in progress. Return the entry at which the
     /// other thread must make one, if any.
-    pub fn advance(&mut self, raft: &mut Raft, replica: &Replica, now: u64) -> Option<u64> {
+    pub fn advance(&mut self, raft: &mut Raft, replica: &mut Replica, now: u64) -> Option<u64> {
         if !self.has_copy() {
             self.begin_if_due(raft, replica);
         }
         if self.begun.is_none() && now >= self.retry_ns {
             (self.compacted, self.retry_ns) = (self.unstored.clone().map(|(compacted, _)| compacted), NEVER);
         }
-        let begun = self.begun.as_mut().filter(|begun| begun.index <= raft.stable_index())?;
-        let (index, position) = (begun.index, begun.position);
-        let Some(file) = begun.copy.take() else {
-            return (!std::mem::replace(&mut self.is_making, true)).then_some(index);
+        let Begun { index, position, ref mut copy, .. } = *self.begun.as_mut()?;
+        let is_stable = index <= raft.stable_index();
+        let Some(copy) = copy else {
+            return (is_stable && !std::mem::replace(&mut self.is_making, true)).then_some(index);
         };
-        self.compact(raft, index, position, file);
+        if !copy.is_complete {
+            copy.step(replica, self.policy.step_bytes);
+        }
+        if copy.is_complete && is_stable {
+            let file = std::mem::take(&mut copy.file);
+            self.compact(raft, index, position, file);
+        }
         None
     }
 
-    fn begin_if_due(&mut self, raft: &Raft, replica: &Replica) {
+    fn begin_if_due(&mut self, raft: &Raft, replica: &mut Replica) {
         let (eighths, is_unstored) = (self.room.eighths(), self.unstored.is_some());
         let can_copy = |costs| self.policy.copy_cost.is_some_and(|cost| replica.copy_cost() <= costs * cost);
         if self.is_short_of_room && !is_unstored && replica.index > raft.log.base_index() {
-            // The node serves nobody, so a long dump does no harm.
+            // The node serves nobody, so a long step does no harm.
             self.begin(raft, replica, true);
         } else if self.is_making || self.begun.is_some() {
             // The thread can't keep up with the log. Its result will be discarded.
@@ -194,8 +204,8 @@ impl Snapshots {
         is_worth_it && (self.entries >= policy.entries || self.bytes >= policy.bytes)
     }
 
-    fn begin(&mut self, raft: &Raft, replica: &Replica, is_from_memory: bool) {
-        let copy = is_from_memory.then(|| snapshot_file::encode(replica, raft.history.at(replica.index)));
+    fn begin(&mut self, raft: &Raft, replica: &mut Replica, is_from_memory: bool) {
+        let copy = is_from_memory.then(|| Copy::begin(replica, raft.history.at(replica.index)));
         let position = self.room.position;
         self.begun = Some(Begun { index: replica.index, checksum: replica.checksum, position, copy });
         (self.entries, self.bytes, self.counted_from, self.is_requested) = (0, 0, position, false);

@@ -48,6 +48,8 @@ pub struct SnapshotPolicy {
     pub files: usize,
     /// A table whose `Replica::copy_cost` is higher, or any table if this is None, is rebuilt from the log.
     pub copy_cost: Option<usize>,
+    /// How much of a snapshot the node copies in one turn.
+    pub step_bytes: usize,
     pub trailing: u64,
     pub trailing_bytes: usize,
     /// The limit of the log on disk, or twice `files` snapshots if that is more. See `log_room`.
@@ -63,6 +65,7 @@ impl Default for SnapshotPolicy {
             bytes: 64 << 20,
             files: 4,
             copy_cost: Some(10_000),
+            step_bytes: 256 << 10,
             trailing: 5_000,
             trailing_bytes: 16 << 20,
             log_bytes: 256 << 20,

@@ -143,7 +143,6 @@ impl Machine for RealMachine {
     }
 
     fn make_snapshot(&mut self, index: u64) {
-        self.snapshot_begun_ns = Some(clock_ns());
         let inbox = self.inbox.clone();
         self.read_on(&self.replaying, move |reader| {
             let reason = match snapshot_file::make(reader, index) {

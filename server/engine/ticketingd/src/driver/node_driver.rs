@@ -284,6 +284,10 @@ impl NodeDriver {
             self.node.serving.log.limited(now, Level::Info, "snapshot_installed", "", fields);
             // This has cancelled any snapshot that the node was making.
             self.snapshot_waiters.deliver(index, &file);
+            self.machine.snapshot_begun_ns = None;
+        }
+        if self.node.is_making_snapshot() {
+            self.machine.snapshot_begun_ns.get_or_insert(now);
         }
         let Some(Compacted { snapshot, file, .. }) = self.machine.compacted.take() else { return false };
         self.snapshot_waiters.deliver(snapshot.index, &file);

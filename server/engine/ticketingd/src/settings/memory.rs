@@ -13,7 +13,7 @@ const BASE_BYTES: u64 = 96 * MIB;
 const HELD_KEY_BYTES: u64 = 768;
 /// The worst case is a set of 16 long keys, which may also be granted above the limit on held keys.
 const WAITER_BYTES: u64 = 7680;
-/// With a data directory, a snapshot of a large table needs a second table. These are the items' sizes in
+/// With a data directory, a snapshot of many waiters needs a second table. These are the items' sizes in
 /// its file, which may be in memory `SNAPSHOT_COPIES` times: the last one, a backup, and the new one as it grows.
 const HELD_KEY_SNAPSHOT_BYTES: u64 = 170;
 const WAITER_SNAPSHOT_BYTES: u64 = 2150;

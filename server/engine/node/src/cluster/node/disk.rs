@@ -40,7 +40,7 @@ impl<S> ClusterNode<S> {
 
     /// Record that applied entries can't be read for a peer, which then gets a snapshot from memory instead.
     pub fn log_unreadable(&mut self, index: u64, problem: &str) {
-        if self.snapshots.replace_log(&self.raft, self.serving.replica()) {
+        if self.snapshots.replace_log(&self.raft, self.serving.replica_to_copy()) {
             let text = format!("{problem}, so a snapshot from memory replaces it; check the disk");
             self.event(Level::Error, "log_unreadable", &text, vec![("index", Value::plain(index))]);
         }
@@ -48,7 +48,7 @@ impl<S> ClusterNode<S> {
 
     /// Record that a stored snapshot is unusable. The node makes a new one from memory.
     pub fn snapshot_damaged(&mut self, index: u64, problem: &str) {
-        if self.snapshots.file_is_bad(&self.raft, self.serving.replica(), index) {
+        if self.snapshots.file_is_bad(&self.raft, self.serving.replica_to_copy(), index) {
             let text = format!("{problem}, so a new snapshot is made from memory; check the disk");
             self.event(Level::Error, "snapshot_damaged", &text, vec![("index", Value::plain(index))]);
         }

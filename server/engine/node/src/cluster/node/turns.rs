@@ -87,7 +87,7 @@ impl<S> ClusterNode<S> {
         self.successor.update(&self.raft, replica);
         self.readiness.update(&self.raft, replica.index);
         let effects = NodeEffects {
-            make_snapshot: self.snapshots.advance(&mut self.raft, replica, now),
+            make_snapshot: self.snapshots.advance(&mut self.raft, self.serving.replica_to_copy(), now),
             compacted: self.snapshots.compacted.take(),
             read_entries: self.backlog.take_unread(),
             stop: self.why_stop(),
@@ -113,7 +113,7 @@ impl<S> ClusterNode<S> {
     fn wake_at(&self, now: u64) -> u64 {
         let (raft, queue) = (&self.raft, &self.serving.mode.queue);
         let has_to_propose = !self.is_paused() && self.proposals.is_due(raft, &self.callers, queue);
-        if has_to_propose || (self.backlog.is_ready() && self.may_apply()) {
+        if has_to_propose || self.snapshots.is_copying() || (self.backlog.is_ready() && self.may_apply()) {
             return now;
         }
         // If Raft accepts no entry now, a sync or a message will change that, and cause a turn.
