@@ -43,6 +43,7 @@ from ticketing_server.testing import ServerBroken
 
 RESULTS = Path(__file__).resolve().parent / "results"
 ROUNDS = 5
+OTHER_USE_MAX = 0.1
 FAILURES = "failures"
 MISSING = {
     "engine": servers.ENGINE_MISSING,
@@ -172,7 +173,7 @@ def measure(figure: Figure, plan: Plan) -> Result:
     for number, each in enumerate(figure.measure(plan), 1):
         result.rounds.append(each)
         values = ", ".join(f"{name} {figure.value(each[name]):,.2f}" for name in sorted(each))
-        progress = f"{figure.name} {number}/{plan.rounds}: {values} {figure.unit}"
+        progress = f"{figure.name} {number}: {values} {figure.unit}"
         print(progress, file=sys.stderr, flush=True)
     return result
 
@@ -244,6 +245,10 @@ def measure_all(figures: list[Figure], arguments: argparse.Namespace) -> int:
         load.build_cluster_program()
     if any(figure.on_disk for figure in figures):
         machine.check_disk(arguments.disk)
+    for figure in figures:
+        figure.prepare()
+    if (used := machine.other_use()) > OTHER_USE_MAX:
+        print(f"OTHER PROGRAMS USE {used:.0%} OF THE CORES: expect noise.", file=sys.stderr)
     where = machine.describe(arguments.python, arguments.disk)
     where |= {name: version or "missing" for name, version in versions.items()}
     plan = plan_of(arguments)
@@ -258,7 +263,7 @@ def measure_all(figures: list[Figure], arguments: argparse.Namespace) -> int:
         except (BenchError, ServerBroken, TimeoutError, CalledProcessError) as error:
             errors.append(f"{figure.name} WAS LEFT OUT: {error}")
             print(errors[-1], file=sys.stderr, flush=True)
-    where["load_average"] += f" before, {machine.load_average()} after"
+    where["other_use_of_the_cores"] = f"{used:.0%} before, {machine.other_use():.0%} after"
     where["duration"] = f"{time.monotonic() - began:.0f} s"
     write(where, results)
     if notice or errors:

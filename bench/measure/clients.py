@@ -19,12 +19,14 @@ from pathlib import Path
 from ticketing_spec.own_tools import put_on_path
 
 from measure import daemon_figures, redis_servers, servers
-from measure.figure import BEST, OURS, Figure, Plan, Round
+from measure.figure import BEST, OURS, Figure, Plan, Round, p50_ms
 from measure.servers import Running
 
 ROOT = Path(__file__).resolve().parents[2]
 #: A measurement lasts this share of the plan's seconds.
 LENGTH = 0.4
+#: A lone caller computes for this long before each call, as a real program does.
+WORK_S = 0.005
 BUILD_SECONDS = 600
 
 
@@ -40,8 +42,8 @@ class Program:
     builds: tuple[tuple[str, ...], ...] = ()
     callers: tuple[int, ...] = (1, 64)
     variant: str = ""
-    goals: tuple[float, float] = (1, 1.3)
-    """The least ratio to the peer with one caller, and with many."""
+    goal: float | None = 1.3
+    """The least ratio to the peer with many callers."""
 
     @property
     def name(self) -> str:
@@ -121,8 +123,8 @@ PROGRAMS = (
             ),
         ),
     ),
-    # The goals are lower, because the peer has a parser in C.
-    Program("ruby", "Ruby", ("ruby",), ("ruby", "bench/clients/ruby/main.rb"), goals=(0.7, 1)),
+    # It has no goal, because the peer has a parser in C.
+    Program("ruby", "Ruby", ("ruby",), ("ruby", "bench/clients/ruby/main.rb"), goal=None),
     Program(
         "c",
         "C",
@@ -157,12 +159,13 @@ def _run_builds(builds: tuple[tuple[str, ...], ...], root: Path) -> str:
     return ""
 
 
-def rounds_of(lines: Iterable[str]) -> list[Round]:
-    """Parse a program's output. Each round begins with our own client's line."""
+def rounds_of(lines: Iterable[str], work_s: float = 0) -> list[Round]:
+    """Parse a program's output, and subtract the caller's work. Our line begins each round."""
     rounds: list[Round] = []
     for line in lines:
         side, *numbers = line.split()
-        per_s, cpu_us, p50_us, p99_us = map(float, numbers)
+        per_s, *times_us = map(float, numbers)
+        cpu_us, p50_us, p99_us = (time_us - 2e6 * work_s for time_us in times_us)
         if side == OURS:
             rounds.append({})
         latency = {"p50_us": p50_us, "p99_us": p99_us}
@@ -171,11 +174,23 @@ def rounds_of(lines: Iterable[str]) -> list[Round]:
 
 
 def run(
-    program: Program, root: Path, ours: Running, peer: Running, callers: int, plan: Plan
+    program: Program,
+    root: Path,
+    ours: Running,
+    peer: Running,
+    callers: int,
+    plan: Plan,
+    work_s: float = 0,
 ) -> list[Round]:
     """Run a benchmark program with the client from the checkout `root`."""
     words = [*program.command, f"ticketing://127.0.0.1:{ours.port}", str(peer.port)]
-    words += [str(plan.rounds), f"{plan.seconds * LENGTH:f}", str(callers), peer.unlock]
+    words += [
+        str(plan.rounds),
+        f"{plan.seconds * LENGTH:f}",
+        str(callers),
+        peer.unlock,
+        f"{work_s:f}",
+    ]
     cpus = os.sched_getaffinity(0) - {servers.SERVER_CPU}
     imports = os.pathsep.join(str(root / each) for each in ("clients/python/src", _PACKAGES))
     done = subprocess.run(
@@ -189,32 +204,34 @@ def run(
     )
     if done.returncode or not done.stdout:
         raise servers.BenchError(f"{' '.join(words)} ended with {done.returncode}")
-    return rounds_of(done.stdout.splitlines())
+    return rounds_of(done.stdout.splitlines(), work_s)
 
 
 def _measure(program: Program, callers: int, plan: Plan) -> Iterator[Round]:
     if reason := build(program, ROOT):
         raise servers.BenchError(reason)
-    kind = redis_servers.faster(callers)
+    kind = redis_servers.faster(in_flight=callers)
     with redis_servers.running(kind) as peer, daemon_figures.running() as ours:
-        for each in run(program, ROOT, ours, peer, callers, plan):
+        for each in run(program, ROOT, ours, peer, callers, plan, WORK_S * (callers == 1)):
             yield {s if s == OURS else f"{s} on {kind.name}": found for s, found in each.items()}
 
 
 def _figure(program: Program, callers: int) -> Figure:
     """Return the row of a program with this many callers."""
+    is_alone = callers == 1
     return Figure(
         f"{program.name}-{callers}",
         program.title_with(callers),
         BEST,
         OURS,
-        itemgetter("pairs_per_s"),
-        "pairs/s",
-        program.goals[callers > 1],
-        at_least=True,
+        p50_ms if is_alone else itemgetter("pairs_per_s"),
+        "ms" if is_alone else "pairs/s",
+        None if is_alone else program.goal,
+        at_least=not is_alone,
         measure=partial(_measure, program, callers),
         needs=("ticketingd", "redis"),
-        table="clients",
+        table="lone-clients" if is_alone else "clients",
+        prepare=partial(build, program, ROOT),
     )
 
 

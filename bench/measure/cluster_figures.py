@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import nullcontext
 from functools import partial
 from itertools import count
 from typing import Any
@@ -31,7 +32,7 @@ RELEASE = "e7edcf54"
 
 
 def beside_etcd(
-    plan: Plan, *, slower: bool = False, length: float = 1, **options: Any
+    plan: Plan, *, slower: bool = False, tls: bool = False, length: float = 1, **options: Any
 ) -> Iterator[Round]:
     """Load etcd and Ticketing in turns. Each run lasts `length` times the plan's seconds."""
     prefix = load.SLOWER_DISK if slower else ()
@@ -40,8 +41,11 @@ def beside_etcd(
         return load.go_load(cluster, plan.seconds * length, seed=next(seeds), **options)
 
     with (
-        clusters.etcd(load.build_etcd(), plan.disk, prefix) as peer,
-        clusters.ticketing(plan.python, plan.disk, prefix=prefix, program=plan.program) as ours,
+        clusters.certificates() if tls else nullcontext() as files,
+        clusters.etcd(load.build_etcd(), plan.disk, prefix, files) as peer,
+        clusters.ticketing(
+            plan.python, plan.disk, prefix=prefix, program=plan.program, tls=files
+        ) as ours,
     ):
         sides = {each.protocol: partial(run, each, count(1)) for each in (peer, ours)}
         yield from in_turns(sides, plan.rounds)
@@ -86,7 +90,7 @@ def durable(plan: Plan) -> Iterator[Round]:
         yield {"memory": first, "durable": second}
 
 
-def _etcd_figure(name: str, title: str, gate: float, table: str, **options: Any) -> Figure:
+def _etcd_figure(name: str, title: str, gate: float | None, table: str, **options: Any) -> Figure:
     return Figure(
         name,
         title,
@@ -103,10 +107,13 @@ def _etcd_figure(name: str, title: str, gate: float, table: str, **options: Any)
     )
 
 
-def _callers_figure(callers: int, gate: float, *, slower: bool = False) -> Figure:
-    name = f"cluster-{'slow-' * slower}{callers}"
-    title = f"{callers} caller{'s' * (callers > 1)}{', slower disk' * slower}"
-    return _etcd_figure(name, title, gate, "cluster", callers=callers, slower=slower)
+def _callers_figure(
+    callers: int, gate: float | None, *, slower: bool = False, tls: bool = False
+) -> Figure:
+    name = f"cluster-{'tls-' * tls}{'slow-' * slower}{callers}"
+    title = f"{callers} caller{'s' * (callers > 1)}{', TLS' * tls}{', slower disk' * slower}"
+    table = "python-cluster" if slower or tls else "cluster"
+    return _etcd_figure(name, title, gate, table, callers=callers, slower=slower, tls=tls)
 
 
 def _engines_figure(name: str, key_bytes: str) -> Figure:
@@ -130,6 +137,7 @@ FIGURES: tuple[Figure, ...] = (
     _callers_figure(1, 0.9),
     _callers_figure(8, 2.5),
     _callers_figure(64, 3.2),
+    *(_callers_figure(callers, None, tls=True) for callers in (1, 8, 64)),
     _callers_figure(1, 1.0, slower=True),
     _callers_figure(8, 2.1, slower=True),
     _callers_figure(64, 3.8, slower=True),
@@ -152,7 +160,7 @@ FIGURES: tuple[Figure, ...] = (
         "cluster-hand-offs",
         "three nodes, released at once",
         3.8,
-        "contended",
+        "python-contended",
         job="contended",
         callers=8,
     ),

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import ssl
 import subprocess
+import tempfile
 import time
 import urllib.request
 from collections.abc import Iterator, Sequence
@@ -13,7 +15,7 @@ from pathlib import Path
 from signal import SIGKILL
 
 from ticketing_server.driver.environment import clean_environment
-from ticketing_server.testing import ClusterProcesses, free_ports
+from ticketing_server.testing import Certificates, ClusterProcesses, free_ports, make_certificates
 
 from measure import servers
 from measure.servers import BenchError
@@ -34,6 +36,15 @@ class Cluster:
     pids: tuple[int, ...]
     leader: int
     """The index of the node that was the leader when start-up finished."""
+    ca: Path | None = None
+    """The authority of the nodes' certificate, if they use TLS."""
+
+
+@contextmanager
+def certificates() -> Iterator[Certificates]:
+    """Make a certificate for all nodes, which they also show to each other, as in the manual."""
+    with tempfile.TemporaryDirectory() as folder:
+        yield make_certificates(Path(folder))
 
 
 def etcd_version(program: str) -> str:
@@ -45,24 +56,38 @@ def etcd_version(program: str) -> str:
 
 
 @contextmanager
-def etcd(program: str, disk: Path, prefix: Sequence[str] = ()) -> Iterator[Cluster]:
+def etcd(
+    program: str, disk: Path, prefix: Sequence[str] = (), tls: Certificates | None = None
+) -> Iterator[Cluster]:
     """Start an etcd cluster with default settings, which sync every change before the reply.
 
     `prefix` is a command that runs each node.
     """
     ports = free_ports(2 * NODES)
-    peers = [f"http://127.0.0.1:{port}" for port in ports[:NODES]]
+    ca = tls.ca if tls else None
+    peers = [f"{_scheme(ca)}127.0.0.1:{port}" for port in ports[:NODES]]
     addresses = [f"127.0.0.1:{port}" for port in ports[NODES:]]
     with ExitStack() as stack:
         folder = stack.enter_context(servers.folder_on(disk))
         processes, logs = [], [folder / f"log{slot}" for slot in range(NODES)]
         for slot, log in enumerate(logs):
             options = etcd_options(slot, folder / str(slot), peers, peers[slot], addresses[slot])
+            if tls:
+                options += [f"--cert-file={tls.server_cert}", f"--key-file={tls.server_key}"]
+                options += [
+                    f"--peer-cert-file={tls.server_cert}",
+                    f"--peer-key-file={tls.server_key}",
+                ]
+                options += [f"--peer-trusted-ca-file={tls.ca}", "--peer-client-cert-auth"]
             command = [*prefix, program, *options]
             node = servers.process(command, log, clean_environment(), cpus=None, ended_by=SIGKILL)
             processes.append(stack.enter_context(node))
-        leader = _wait_for_etcd(processes, logs, addresses)
-        yield Cluster("etcd", tuple(addresses), tuple(each.pid for each in processes), leader)
+        leader = _wait_for_etcd(processes, logs, addresses, ca)
+        yield Cluster("etcd", tuple(addresses), tuple(each.pid for each in processes), leader, ca)
+
+
+def _scheme(ca: Path | None) -> str:
+    return "https://" if ca else "http://"
 
 
 def etcd_options(slot: int, data: Path, peers: list[str], listen: str, address: str) -> list[str]:
@@ -71,7 +96,7 @@ def etcd_options(slot: int, data: Path, peers: list[str], listen: str, address: 
     `peers` has the URL that each node advertises, and `address` is for this node's clients.
     """
     members = ",".join(f"node{each}={peer}" for each, peer in enumerate(peers))
-    client = f"http://{address}"
+    client = f"{listen.partition(':')[0]}://{address}"
     return [
         *("--name", f"node{slot}", "--data-dir", str(data)),
         *("--listen-peer-urls", listen, "--initial-advertise-peer-urls", peers[slot]),
@@ -82,9 +107,18 @@ def etcd_options(slot: int, data: Path, peers: list[str], listen: str, address: 
 
 @contextmanager
 def ticketing(
-    python: str, disk: Path, *options: str, prefix: Sequence[str] = (), program: str = ""
+    python: str,
+    disk: Path,
+    *options: str,
+    prefix: Sequence[str] = (),
+    program: str = "",
+    tls: Certificates | None = None,
 ) -> Iterator[Cluster]:
     """Start a cluster of Python nodes, or of `program`. `prefix` is a command that runs it."""
+    if tls:
+        options += (f"--tls-cert={tls.server_cert}", f"--tls-key={tls.server_key}")
+        options += (f"--peer-tls-cert={tls.server_cert}", f"--peer-tls-key={tls.server_key}")
+        options += (f"--peer-tls-ca={tls.ca}",)
     with (
         servers.folder_on(disk) as folder,
         closing(ClusterProcesses(folder, NODES, SECRET)) as ours,
@@ -97,16 +131,21 @@ def ticketing(
             node.program[:0] = prefix
         ours.start()
         pids = tuple(node.pid for node in ours.nodes)
-        yield Cluster("ticketing", ours.addresses, pids, ours.leader(unanimous=True))
+        yield Cluster(
+            "ticketing", ours.addresses, pids, ours.leader(unanimous=True), tls.ca if tls else None
+        )
 
 
 def _wait_for_etcd(
-    processes: list[subprocess.Popen[bytes]], logs: list[Path], addresses: list[str]
+    processes: list[subprocess.Popen[bytes]],
+    logs: list[Path],
+    addresses: list[str],
+    ca: Path | None,
 ) -> int:
     """Wait until all nodes agree on a leader, and return the leader's index."""
     deadline = time.monotonic() + LEADER_SECONDS
     while time.monotonic() < deadline:
-        named = {etcd_leader(address, addresses) for address in addresses}
+        named = {etcd_leader(address, addresses, ca) for address in addresses}
         leader = named.pop()
         if leader is not None and not named:
             return leader
@@ -118,25 +157,26 @@ def _wait_for_etcd(
     raise BenchError(f"no agreed leader within {LEADER_SECONDS:.0f} s; node output:\n{told}")
 
 
-def etcd_leader(address: str, addresses: list[str]) -> int | None:
+def etcd_leader(address: str, addresses: list[str], ca: Path | None = None) -> int | None:
     """Ask the node at `address` who the leader is, and return the leader's index.
 
     Return None if the leader is unknown. etcd's status response contains only the leader's id, so
     the leader's address is looked up in the member list.
     """
     try:
-        leader = _etcd_call(address, "maintenance/status").get("leader")
-        members = _etcd_call(address, "cluster/member/list")["members"]
+        leader = _etcd_call(address, "maintenance/status", ca).get("leader")
+        members = _etcd_call(address, "cluster/member/list", ca)["members"]
     except (OSError, ValueError, KeyError):
         return None
     assert isinstance(members, list)
     urls = {member["ID"]: member.get("clientURLs", [""])[0] for member in members}
-    named = urls.get(leader, "").removeprefix("http://")
+    named = urls.get(leader, "").removeprefix(_scheme(ca))
     return addresses.index(named) if named in addresses else None
 
 
-def _etcd_call(address: str, name: str) -> dict[str, object]:
-    request = urllib.request.Request(f"http://{address}/v3/{name}", data=b"{}", method="POST")
-    with urllib.request.urlopen(request, timeout=2.0) as reply:
+def _etcd_call(address: str, name: str, ca: Path | None) -> dict[str, object]:
+    request = urllib.request.Request(f"{_scheme(ca)}{address}/v3/{name}", b"{}", method="POST")
+    context = ssl.create_default_context(cafile=ca) if ca else None
+    with urllib.request.urlopen(request, timeout=2.0, context=context) as reply:
         answer: dict[str, object] = json.load(reply)
     return answer

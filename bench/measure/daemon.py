@@ -22,10 +22,17 @@ def program() -> str:
 
 
 def build(sources: Path, target: Path) -> str:
-    """Build the workspace `sources` in the folder `target`, and return the program's path."""
-    words = ["cargo", "build", "--release", "--locked", "-pticketingd", f"--target-dir={target}"]
-    subprocess.run(words, cwd=sources, check=True)
-    return str(target / "release" / "ticketingd")
+    """Build the workspace `sources` in the folder `target`, and return the program's path.
+
+    The program is static, as in the package and the image.
+    """
+    host = subprocess.check_output(["rustc", "-vV"], text=True).partition("host: ")[2].split()[0]
+    words = ["cargo", "build", "--release", "--locked", "-pticketingd", f"--target={host}"]
+    flags = {"RUSTFLAGS": f"{os.environ.get('RUSTFLAGS', '')} -C target-feature=+crt-static"}
+    subprocess.run(
+        [*words, f"--target-dir={target}"], cwd=sources, env=os.environ | flags, check=True
+    )
+    return str(target / host / "release" / "ticketingd")
 
 
 def version() -> str:

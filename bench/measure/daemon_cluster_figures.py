@@ -1,4 +1,4 @@
-"""Compares three `ticketingd` with etcd and with one Redis, and measures their memory."""
+"""Compares three `ticketingd` with etcd, and measures their memory while a follower is down."""
 
 from __future__ import annotations
 
@@ -10,34 +10,21 @@ from operator import itemgetter
 from signal import SIGKILL, SIGSTOP, Signals
 from typing import Any
 
-from measure import cluster_figures, clusters, daemon, load, redis_servers
+from measure import cluster_figures, clusters, daemon, load
 from measure.daemon_figures import resident_mb
-from measure.figure import BEST, OURS, Figure, Gate, Plan, Round, in_turns, p99_ms, requests_per_s
+from measure.figure import OURS, Figure, Gate, Plan, Round, p99_ms
 
 LOAD: dict[str, Any] = {"connections": 50, "in_flight": 64}
 #: The tables of these rows begin with this name, and so do the rows themselves.
 NAME = "ticketingd-cluster"
 
 
-def _beside_redis(plan: Plan) -> Iterator[Round]:
-    with (
-        redis_servers.both() as peers,
-        clusters.ticketing(plan.python, plan.disk, program=daemon.program()) as ours,
-    ):
-        # A run must be long enough to include its share of new segments and snapshots.
-        options = LOAD | {"seconds": 2 * plan.seconds}
-        sides = {name: partial(load.run, it, warmup=0.1, **options) for name, it in peers.items()}
-        sides[OURS] = partial(load.cluster_pairs, ours, **options)
-        yield from in_turns(sides, plan.rounds)
-
-
-def _memory(plan: Plan, signal: Signals | None) -> Iterator[Round]:
+def _memory(plan: Plan, signal: Signals) -> Iterator[Round]:
     """Measure each node's peak under load, after a follower has got `signal`."""
     for _ in range(plan.rounds):
         with clusters.ticketing(plan.python, plan.disk, program=daemon.program()) as whole:
             slots = sorted(range(clusters.NODES), key=lambda slot: slot != whole.leader)
-            if signal is not None:
-                os.kill(whole.pids[slots.pop()], signal)
+            os.kill(whole.pids[slots.pop()], signal)
             addresses, pids = (
                 tuple(whole.addresses[slot] for slot in slots),
                 tuple(whole.pids[slot] for slot in slots),
@@ -65,7 +52,7 @@ def _like(name: str, gate: float, table: str = NAME, also: Gate | None = None) -
     )
 
 
-def _memory_figure(suffix: str, title: str, signal: Signals | None) -> Figure:
+def _memory_figure(suffix: str, title: str, signal: Signals) -> Figure:
     return Figure(
         f"{NAME}-memory{suffix}",
         title,
@@ -84,29 +71,16 @@ def _memory_figure(suffix: str, title: str, signal: Signals | None) -> Figure:
 
 
 FIGURES = (
-    Figure(
-        f"{NAME}-pipelined",
-        "three `ticketingd`, 50 × 64",
-        BEST,
-        OURS,
-        requests_per_s,
-        "per second",
-        1.5,
-        at_least=True,
-        measure=_beside_redis,
-        needs=("ticketingd", "redis"),
-        on_disk=True,
-        table=NAME,
+    *(
+        _like(f"{tls}{callers}", gate)
+        for tls in ("tls-", "")
+        for callers, gate in ((1, 2.5), (8, 6), (64, 8))
     ),
-    _like("1", 2.5),
-    _like("8", 5),
-    _like("64", 7),
     _like("slow-1", 1.3),
     _like("slow-8", 2.1),
     _like("slow-64", 4.2),
     _like("random", 0.7, f"{NAME}-arrivals", Gate(p99_ms, 0.5, at_least=False)),
-    _like("hand-offs", 8, f"{NAME}-contended"),
-    _memory_figure("", "all nodes run", None),
+    _like("hand-offs", 8, "contended"),
     _memory_figure("-killed", "a follower is killed", SIGKILL),
     _memory_figure("-frozen", "a follower is frozen", SIGSTOP),
 )

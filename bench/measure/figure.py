@@ -74,6 +74,8 @@ class Figure:
     """A second goal, for another value."""
     table: str = "other"
     """The name of the table that shows the row."""
+    prepare: Callable[[], object] = lambda: None
+    """Builds what the row needs, before any row is measured."""
 
     @property
     def gates(self) -> list[Gate]:

@@ -20,6 +20,7 @@ from measure import (
     load,
     redis_figures,
     servers,
+    steady_figures,
 )
 from measure.figure import Figure, Plan, Round, rss_mb, server_cpu_us
 
@@ -188,6 +189,7 @@ def _memory_figures(suffix: str, key_bytes: str) -> tuple[Figure, ...]:
 
 
 FIGURES: tuple[Figure, ...] = (
+    *steady_figures.FIGURES,
     *redis_figures.FIGURES,
     *daemon_figures.FIGURES,
     *disk_figures.FIGURES,

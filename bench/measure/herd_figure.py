@@ -31,7 +31,8 @@ def fail_over(plan: Plan, program: str, clients: int = CLIENTS) -> dict[str, flo
             os.kill(cluster.pids[cluster.leader], SIGKILL)
             result = json.load(herd.stdout)
     if len(back := result["back_s"]) != clients or result["lost"]:
-        raise BenchError(f"{len(back)} of {clients} came back, and {result['lost']} lost a ticket")
+        counts = f"{len(back)} of {clients} came back, and {result['lost']} lost a ticket"
+        raise BenchError(f"with {program or PYTHON}, {counts}")
     return {"half_s": median(back), "last_s": max(back)}
 
 

@@ -136,6 +136,7 @@ def go_load(cluster: Cluster, seconds: float, **options: str | float) -> dict[st
     command = [str(CLUSTER_PROGRAM), "load", f"-peer={cluster.protocol}", f"-time={seconds:f}s"]
     command += [f"-endpoints={cluster.addresses[cluster.leader]}"]
     command += [f"-server-pids={','.join(map(str, cluster.pids))}"]
+    command += [f"-ca={cluster.ca}"] if cluster.ca else []
     return _of_cluster([*command, *_flags(options)])
 
 

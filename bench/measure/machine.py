@@ -117,16 +117,19 @@ def fdatasync_us(folder: Path) -> float:
     return statistics.median(times) * 1e6
 
 
-def load_average() -> str:
-    """Return the one-minute load average."""
-    return f"{os.getloadavg()[0]:.1f}"
-
-
 def idle_seconds() -> float:
     """Return how long the average core has been idle since the machine started."""
     return float(Path("/proc/uptime").read_text(encoding="ascii").split()[1]) / (
         os.cpu_count() or 1
     )
+
+
+def other_use() -> float:
+    """Return the share of the cores that other programs use, once the builds' files are written."""
+    os.sync()
+    began, idle = time.monotonic(), idle_seconds()
+    time.sleep(2)
+    return max(0, 1 - (idle_seconds() - idle) / (time.monotonic() - began))
 
 
 def describe(python: str, disk: Path) -> dict[str, str]:
@@ -136,5 +139,4 @@ def describe(python: str, disk: Path) -> dict[str, str]:
         "system": system(),
         "server_python": python_build(python),
         "disk": f"{filesystem(disk)}, fdatasync of 4 KiB {fdatasync_us(disk):.0f} µs",
-        "load_average": load_average(),
     }

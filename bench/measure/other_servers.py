@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from pathlib import Path
 
-from measure import daemon, daemon_figures, load, servers
-from measure.figure import Plan, Spread, rss_mb, server_cpu_us
+from measure import daemon, daemon_figures, load, servers, steady_figures
+from measure.figure import Plan, Spread, longest_ms, rss_mb, server_cpu_us
 from measure.servers import Running
 from measure.table import span
 
@@ -47,6 +47,14 @@ def compare(plan: Plan, checkout: Path) -> Iterator[str]:
             memory = {side: partial(_held_mb, start) for side, start in starts.items()}
             values = values_in_turns(memory, min(plan.rounds, 3))
             yield row(f"{name}, MB with {HELD:,} tickets", values)
+    sources = checkout / "server" / "engine"
+    if shutil.which("cargo") and (sources / "node").is_dir():
+        other_program = daemon.build(sources, TARGET)
+        programs = {"other": other_program, "ours": daemon.program(), "control": other_program}
+        for held in steady_figures.GOALS:
+            waits = {side: partial(_longest_ms, plan, programs[side], held) for side in programs}
+            values = values_in_turns(waits, min(plan.rounds, steady_figures.ROUNDS_MAX))
+            yield row(f"three ticketingd, steady, {held:,} other locks, longest wait, ms", values)
 
 
 def row(title: str, values: Mapping[str, list[float]]) -> str:
@@ -103,6 +111,10 @@ def values_in_turns(
 
 def _cpu_us(plan: Plan, job: str, server: Running) -> float:
     return server_cpu_us(load.run(server, job=job, seconds=plan.seconds, warmup=0.2))
+
+
+def _longest_ms(plan: Plan, program: str, held: int) -> float:
+    return longest_ms(steady_figures.run(plan, program, held))
 
 
 def _held_mb(start: Start) -> float:

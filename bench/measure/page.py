@@ -7,6 +7,7 @@ import re
 import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from pathlib import Path
 
 from measure import failure_table, table
@@ -22,7 +23,7 @@ PAGE = chart.RESULTS.relative_to(ROOT)
 README = Path("README.md")
 #: The tables that may come from a run of their own. All others share one description of the
 #: machine, and the README's claims and chart draw on them, so they are published together.
-SEPARATE = ("memory", "disk", "herd", "clients", "command")
+SEPARATE = ("disk", "herd", "lone-clients", "clients")
 
 
 @dataclass
@@ -85,7 +86,7 @@ def headline(results: Sequence[Result]) -> list[str]:
     rows = {result.figure.name: result for result in results}
 
     def times(name: str) -> str:
-        ratio = rows[f"ticketingd-cluster-{name}"].ratio
+        ratio = rows[name].ratio
         return "about as fast" if ratio.ties_with(1) else f"{ratio.median:.1f} times as fast"
 
     def share(name: str) -> str:
@@ -97,15 +98,26 @@ def headline(results: Sequence[Result]) -> list[str]:
         [table.number(key.side(side, value).median) for side in (OURS, key.first)]
         for value in (longest_ms, requests_per_s)
     )
-    rate = table.number(rows["ticketingd-cluster-pipelined"].side(OURS).median)
-    peak = max(it.side(OURS).most for name, it in rows.items() if "cluster-memory" in name)
+
+    def rate(held: int) -> str:
+        return table.number(rows[f"steady-{held}"].side(OURS).median)
+
+    def size(held: int) -> str:
+        return f"{table.number(rows[f'steady-{held}'].side(OURS, itemgetter('mb')).most)} MB"
+
+    def etcd(kind: str) -> str:
+        one, many = (times(f"ticketingd-cluster-{kind}-{callers}") for callers in (1, 64))
+        return f"{one} for one client, and {many} for 64"
+
     claims = (
-        f"**Compared with etcd,** three `ticketingd` are {times('1')} for one client, and"
-        f" {times('64')} for 64. On a slower disk, they are {times('slow-1')} for one,"
-        f" and {times('slow-64')} for 64.",
-        f"**If each client sends 64 requests at a time,** the three nodes serve {rate} a second,"
-        f" and reply only once a request is on disk. That is {times('pipelined')} as one Redis or"
-        f" Valkey without a disk. No node took more than {peak:.1f} MB.",
+        f"**Under steady load,** three `ticketingd` serve {rate(0)} requests a second, and no node"
+        f" takes more than {size(0)}. That is {times('steady-0')} as one Redis or Valkey without a"
+        " disk. Each client sends 64 requests at a time, and the nodes sync before they reply.",
+        f"**If both sides hold 100,000 other locks,** the nodes serve {rate(100_000)} a second in"
+        f" {size(100_000)} each, and are {times('steady-100000')}. With a million, they serve"
+        f" {rate(1_000_000)} in {size(1_000_000)}, and are {times('steady-1000000')}.",
+        f"**Compared with etcd, both with TLS,** the three nodes are {etcd('tls')}. On a slower"
+        f" disk and without TLS, they are {etcd('slow')}.",
         f"**One `ticketingd` in memory** uses {share('ticketingd-one')} CPU time per request as"
         f" the better of Redis and Valkey, and {share('ticketingd')} with 64 requests at a time.",
         f"**If eight clients compete for one key,** the longest wait is {waits[0]} ms, at"

@@ -37,7 +37,7 @@ def _beside_redis(plan: Plan, start: Start, in_flight: int) -> Iterator[Round]:
 
 
 def _contended(plan: Plan) -> Iterator[Round]:
-    kind = redis_servers.faster(1)
+    kind = redis_servers.faster(in_flight=1)
     with (
         redis_servers.running(kind) as peer,
         servers.ticketing(plan.python, variables=SECRETS) as ours,
@@ -99,13 +99,13 @@ FIGURES = (
         _daemon(tls=True),
         (None, None),
         "ticketingd",
-        table="tls",
+        table="tunnel",
     ),
     *_cpu_figures("native", "compiled table", _with_table("native"), (0.18, 1.19), "engine"),
     *_cpu_figures("python", "Python table", _with_table("python"), (0.86, 1.39)),
     Figure(
         "contended-key",
-        "one server, held for 1 ms",
+        "one `ticketing-server`, held for 1 ms",
         BEST,
         OURS,
         requests_per_s,

@@ -101,10 +101,10 @@ def both() -> Iterator[dict[str, Running]]:
 
 
 @cache
-def faster(callers: int) -> Kind:
-    """Return the server that answers this many callers on one connection faster."""
-    options = {"connections": 1, "in_flight": callers, "seconds": 0.3, "warmup": 0.1}
+def faster(**options: int) -> Kind:
+    """Return the server that is faster under this load, by default on one connection."""
+    short = {"connections": 1, "seconds": 0.3, "warmup": 0.1, **options}
     with both() as peers:
-        sides = {name: partial(load.run, peer, **options) for name, peer in peers.items()}
+        sides = {name: partial(load.run, peer, **short) for name, peer in peers.items()}
         rounds = list(in_turns(sides, 3))
     return max(KINDS, key=lambda kind: median(requests_per_s(each[kind.name]) for each in rounds))

@@ -57,8 +57,8 @@ def _both(value: Value) -> Cell:
     return cell
 
 
-def _ours(value: Value | None = None) -> Cell:
-    return lambda result: span(result.side(result.figure.second, value))
+def _ours(value: Value | None = None, digits: int = 2) -> Cell:
+    return lambda result: span(result.side(result.figure.second, value), digits)
 
 
 def _median(value: Value) -> Cell:
@@ -101,6 +101,25 @@ _CONTENDED = {
 }
 #: The columns of the benchmark page's tables. A plain run measures the rows of these tables.
 PAGE: dict[str, dict[str, Cell]] = {
+    "steady": {
+        "both sides hold": _title,
+        "peer": _peer,
+        **_RATE,
+        "longest wait, ms": _both(longest_ms),
+        "peak MB of a node": _ours(itemgetter("mb"), digits=1),
+        "ratio of requests/s": _ratio(),
+    },
+    "ticketingd-cluster": {"load": _title, **_THROUGHPUT},
+    "ticketingd-cluster-arrivals": {"load": _title, **_ARRIVALS},
+    "cluster": {"three Python nodes": _title, **_THROUGHPUT},
+    "contended": {"one key, 8 callers": _title, **_CONTENDED},
+    "herd": {
+        "the leader is killed": _title,
+        "peer": _peer,
+        "half are back, s": _both(itemgetter("half_s")),
+        "all are back, s": _both(itemgetter("last_s")),
+        "ratio of the last": _ratio(),
+    },
     "server": {
         "server and load": _title,
         "peer": _peer,
@@ -108,8 +127,28 @@ PAGE: dict[str, dict[str, Cell]] = {
         "CPU µs per request": _both(server_cpu_us),
         "ratio of CPU": _ratio(),
     },
+    "disk": {
+        "server and load": _title,
+        "peer, also on disk": _peer,
+        **_RATE,
+        "peak MB": _both(itemgetter("mb")),
+        "ratio of requests/s": _ratio(),
+    },
+    "lone-clients": {"client": _title, "peer": _peer, **_LATENCY, "ratio of p50": _ratio()},
+    "clients": {
+        "client": _title,
+        "peer": _peer,
+        "pairs/s": _both(itemgetter("pairs_per_s")),
+        **_LATENCY,
+        "client CPU µs per pair": _both(itemgetter("cpu_us")),
+        "ratio of pairs/s": _ratio(),
+    },
+}
+#: The columns of the printed report.
+TABLES: dict[str, dict[str, Cell]] = {
+    **PAGE,
     # The tunnel that adds TLS to the generator's requests limits their rate and latency.
-    "tls": {
+    "tunnel": {
         "server and load": _title,
         "peer, without TLS": _peer,
         "CPU µs per request": _both(server_cpu_us),
@@ -120,57 +159,22 @@ PAGE: dict[str, dict[str, Cell]] = {
         "MB under 50 × 64": _ours(),
         "MB when idle": _ours(itemgetter("idle_mb")),
     },
-    "disk": {
-        "server and load": _title,
-        "peer, also on disk": _peer,
-        **_RATE,
-        "peak MB": _both(itemgetter("mb")),
-        "ratio of requests/s": _ratio(),
-    },
-    "contended": {"one key, 8 callers": _title, **_CONTENDED},
-    "cluster": {"three nodes": _title, **_THROUGHPUT},
-    "arrivals": {"three nodes": _title, **_ARRIVALS},
-    "ticketingd-cluster": {"load": _title, **_THROUGHPUT},
-    "ticketingd-cluster-arrivals": {"load": _title, **_ARRIVALS},
-    "ticketingd-cluster-contended": {"one key, 8 callers": _title, **_CONTENDED},
     "ticketingd-cluster-memory": {
         "three `ticketingd` under 50 × 64": _title,
         "requests/s": _median(requests_per_s),
         "leader, peak MB": _ours(itemgetter("leader_mb")),
         "largest follower, peak MB": _ours(itemgetter("follower_mb")),
     },
-    "herd": {
-        "the leader is killed": _title,
-        "peer": _peer,
-        "half are back, s": _both(itemgetter("half_s")),
-        "all are back, s": _both(itemgetter("last_s")),
-        "ratio of the last": _ratio(),
-    },
-    "pipelined": {
-        "load": _title,
-        "requests/s": _median(requests_per_s),
-        "p50 ms": _median(p50_ms),
-        "p99 ms": _median(p99_ms),
-    },
-    "clients": {
-        "client": _title,
-        "peer": _peer,
-        "pairs/s": _both(itemgetter("pairs_per_s")),
-        **_LATENCY,
-        "client CPU µs per pair": _both(itemgetter("cpu_us")),
-        "ratio of pairs/s": _ratio(),
-    },
+    "python-cluster": {"three Python nodes": _title, **_THROUGHPUT},
+    "arrivals": {"three Python nodes": _title, **_ARRIVALS},
+    "python-contended": {"one key, 8 callers": _title, **_CONTENDED},
+    "pipelined": {"load": _title, "release": _peer, **_RATE, "ratio of requests/s": _ratio()},
     "command": {
         "command": _title,
         "peer": _peer,
         "CPU ms": _both(itemgetter("cpu_ms")),
         "ratio of CPU": _ratio(),
     },
-}
-#: The columns of the printed report.
-TABLES: dict[str, dict[str, Cell]] = {
-    **PAGE,
-    "pipelined": {"load": _title, "release": _peer, **_RATE, "ratio of requests/s": _ratio()},
     "hand-off": {
         "hand-off / round trip": _title,
         "p50 µs": _both(delay_us),

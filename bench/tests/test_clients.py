@@ -12,10 +12,11 @@ from measure.clients import ROOT
 from measure.figure import Plan, Result
 
 
-def row(name: str, *lines: str) -> str:
+def row(name: str, *lines: str, work_s: float = 0) -> str:
     """Return the printed row for a program's output."""
     [figure] = [each for each in clients.figures() if each.name == name]
-    return table.lines("clients", [Result(figure, clients.rounds_of(lines))], with_goals=True)[2]
+    result = Result(figure, clients.rounds_of(lines, work_s))
+    return table.lines(figure.table, [result], with_goals=True)[2]
 
 
 def test_a_client_is_compared_with_the_fastest_set_up_round_by_round() -> None:
@@ -28,8 +29,19 @@ def test_a_client_is_compared_with_the_fastest_set_up_round_by_round() -> None:
 
 
 def test_a_client_without_a_peer_has_no_ratio() -> None:
-    assert row("client-csharp-1", "ticketing 30000 20 30 50") == (
-        "| C#, 1 caller | – | 30,000 / – | 0.030 / – | 0.050 / – | 20.0 / – | – | ≥ 1 UNDECIDED |"
+    assert row("client-csharp-64", "ticketing 300 20 30 50") == (
+        "| C#, 64 callers | – | 300 / – | 0.030 / – | 0.050 / – | 20.0 / – | – | ≥ 1.3 UNDECIDED |"
+    )
+
+
+def test_a_lone_callers_work_is_not_counted_and_the_quickest_set_up_is_its_peer() -> None:
+    lines = (
+        "ticketing 99 10050 10100 10900",
+        "slow 90 10050 10800 10900",
+        "quick 98 0 10200 10300",
+    )
+    assert row("client-go-1", *lines, work_s=0.005) == (
+        "| Go, 1 caller | quick | 0.100 / 0.200 | 0.900 / 0.300 | 0.50 (0.50–0.50) | – |"
     )
 
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from measure import cluster_figures, clusters, herd_figure, load, machine
+from measure import cluster_figures, clusters, herd_figure, load, machine, steady_figures
 from measure.figure import Plan, p50_ms
 from measure.servers import BenchError
 
@@ -30,15 +30,24 @@ def test_a_cluster_is_loaded_through_its_leader(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(shutil.which("go") is None, reason="no Go: https://go.dev/dl")
-def test_both_clusters_are_loaded_through_their_go_clients(tmp_path: Path) -> None:
+@pytest.mark.parametrize("tls", [False, True], ids=["plain", "TLS"])
+def test_both_clusters_are_loaded_through_their_go_clients(tls: bool, tmp_path: Path) -> None:
     load.build()
     load.build_cluster_program()
     plan = Plan(sys.executable, 1, 0.5, tmp_path)
-    [sides] = cluster_figures.beside_etcd(plan, slower=True, callers=2)
+    [sides] = cluster_figures.beside_etcd(plan, slower=True, tls=tls, callers=2)
     assert set(sides) == {"etcd", "ticketing"}
     for run in sides.values():
         assert run["requests"] > 0
         assert p50_ms(run) >= 2, "every request waits for a delayed sync"
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_steady_run_holds_other_locks_and_reports_the_largest_node(tmp_path: Path) -> None:
+    load.build()
+    run = steady_figures.run(Plan(sys.executable, 1, 0.02, tmp_path), "", held=5_000)
+    assert run["verified"]["granted"] > run["hold"] == 5_000
+    assert run["mb"] * 1e6 / 1024 >= run["server_rss_kib"]["filled"] / clusters.NODES
     assert list(tmp_path.iterdir()) == []
 
 

@@ -79,8 +79,9 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     claims = " ".join(readme.split())
     assert "`ticketingd` in memory** uses 25% as much CPU time" in claims
     assert "the longest wait is 2.00 ms, at 4,000 grants" in claims
-    assert "are 4.0 times as fast for one client" in claims
-    assert chart.count(">4,000<") == 10
+    assert "with TLS,** the three nodes are 4.0 times as fast for one client" in claims
+    assert "serve 4,000 requests a second, and no node takes more than 0.250 MB" in claims
+    assert chart.count(">4,000<") == 5
 
 
 def test_the_claims_call_a_tie_a_tie(root: Path) -> None:

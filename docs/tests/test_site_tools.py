@@ -15,17 +15,12 @@ from tools.site.pages import Pages
 from tools.site.redirects import MOVED
 
 RESULTS = """
-| `ticketingd`, 50 × 1 | Redis | 200 / 90 | 1 |
-| Python table, 50 × 1 | Redis | 20.0 / 90 | 1 |
-| compiled table, 50 × 1 | a <b> | 50.0 / 100 | 1 |
-| `ticketingd`, 50 × 64 | Redis | 2,000 / 500 | 1 |
-| Python table, 50 × 64 | Redis | 200 / 400 | 1 |
-| compiled table, 50 × 64 | Redis | 1,000 / 400 | 1 |
-| 1 caller, slower disk | etcd | 7 / 9 | 1 |
-| 1 caller | etcd | 10 / 20 | 1 |
-| 64 callers | etcd | 100 / 10 | 1 |
-| three `ticketingd`, 1 caller | etcd | 40 / 10 | 1 |
-| three `ticketingd`, 64 callers | etcd | 200 / 20 | 1 |
+| 1,000,000 other locks | Redis | 20.0 / 200 | 1 |
+| 100,000 other locks | a <b> | 50.0 / 100 | 1 |
+| 0 other locks | Redis | 2,000 / 500 | 1 |
+| three `ticketingd`, 1 caller | etcd | 7 / 9 | 1 |
+| three `ticketingd`, 1 caller, TLS | etcd | 40 / 10 | 1 |
+| three `ticketingd`, 64 callers, TLS | etcd | 200 / 20 | 1 |
 """
 
 
@@ -83,7 +78,7 @@ def test_a_mirror_fills_in_its_own_address(monkeypatch: pytest.MonkeyPatch) -> N
 def test_the_bars_follow_the_results() -> None:
     drawn = chart.draw(RESULTS)
     lengths = [float(width) for width in re.findall(r'width="([\d.]+)" height="16"', drawn)]
-    shares = (1, 0.1, 0.25, 0.5, 1, 0.1, 0.5, 0.25, 1, 0.25, 0.5, 1, 0.5, 0.1)
+    shares = (1, 0.25, 0.5, 1, 0.1, 1, 1, 0.25, 1, 0.1)
     assert lengths == pytest.approx([chart.BAR_MAX * share for share in shares], abs=0.1)
     assert "a &lt;b&gt;" in drawn
     with pytest.raises(SystemExit, match="no row"):

@@ -1,6 +1,6 @@
 """Draws the main page's chart from the tables of `bench/README.md`.
 
-The chart shows each server under a heavy and a light load, so that it includes the least favourable
+The chart shows a cluster under heavy and light loads, so that it includes the least favourable
 workload. In CI, an outdated chart is an error instead of being rewritten.
 """
 
@@ -20,27 +20,19 @@ WIDTH, MARGIN, BAR_LEFT, BAR_MAX = 620, 20, 160, 355
 BAR_STEP, ROW_STEP, GROUP_STEP = 20, 25, 38
 #: Each heading has rows: the first cell of a row on the benchmark page, and the chart's label.
 GROUPS = {
-    "One server that keeps its locks in memory": (
-        ("50 × 1", "50 clients, one request at a time each"),
-        ("50 × 64", "50 clients, 64 requests at a time each"),
+    "Three nodes on disk, and one server in memory": (
+        ("0 other locks", "50 clients, 64 requests at a time each"),
+        ("100,000 other locks", "the same, while 100,000 other locks are held"),
+        ("1,000,000 other locks", "the same, while a million other locks are held"),
     ),
-    "A cluster of three nodes that write to disk": (
-        ("1 caller", "1 client, one request at a time"),
-        ("64 callers", "64 clients, one request at a time each"),
+    "Three nodes of each, on disk and with TLS": (
+        ("three `ticketingd`, 1 caller, TLS", "1 client, one request at a time"),
+        ("three `ticketingd`, 64 callers, TLS", "64 clients, one request at a time each"),
     ),
 }
-#: The benchmark page's name for each single server, and the chart's.
-SERVERS = {
-    "`ticketingd`": "ticketingd",
-    "Python table": "ticketing-server",
-    "compiled table": "… compiled",
-}
-#: The same for clusters. The rows of Python nodes have only the load as their name.
-CLUSTERS = {"three `ticketingd`": "ticketingd", "": "ticketing-server"}
 NOTES = (
-    "Longer is faster. Each set of bars has its own scale.",
-    "ticketing-server has uvloop. “Compiled” adds its optional lock table in Rust.",
-    "Of Redis and its fork Valkey, the better one is shown.",
+    "Longer is faster. Each pair of bars has its own scale.",
+    "Of Redis and its fork Valkey, the faster one is shown.",
 )
 _STYLE = """<style>
 svg { --paper: #f6f8fa; --ink: #1c2530; --ours: #0f857b; --other: #8793a1 }
@@ -67,17 +59,12 @@ class Bar:
         return float(self.figure.replace(",", ""))
 
 
-def bars(page: str, load: str) -> list[Bar]:
-    """Return our servers' bars for a load, followed by the peer's best one."""
-    ours, others = [], []
-    for server, name in (SERVERS if "×" in load else CLUSTERS).items():
-        title = f"{server}, {load}" if server else load
-        row = re.search(rf"^\| {re.escape(title)} \| (.+?) \| ([\d,.]+) / ([\d,.]+) \|", page, re.M)
-        if row is None:
-            raise SystemExit(f"{RESULTS} has no row for {title}")
-        ours.append(Bar(name, row[2], "ours"))
-        others.append(Bar(row[1], row[3], "other"))
-    return [*ours, max(others, key=lambda bar: bar.value)]
+def bars(page: str, title: str) -> list[Bar]:
+    """Return our bar for a row of the page, and the peer's."""
+    row = re.search(rf"^\| {re.escape(title)} \| (.+?) \| ([\d,.]+) / ([\d,.]+) \|", page, re.M)
+    if row is None:
+        raise SystemExit(f"{RESULTS} has no row for {title}")
+    return [Bar("ticketingd", row[2], "ours"), Bar(row[1], row[3], "other")]
 
 
 def draw(page: str) -> str:

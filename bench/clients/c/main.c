@@ -25,6 +25,7 @@ struct run {
     const char *unlock; /* the format of the Redis command */
     float *times_us;    /* the latency of each pair */
     double until_s;
+    double work_s; /* before each call */
     long pairs;
     int active; /* callers waiting for a reply */
 };
@@ -42,6 +43,15 @@ static double seconds_of(clockid_t clock)
     struct timespec now;
     clock_gettime(clock, &now);
     return now.tv_sec + now.tv_nsec / 1e9;
+}
+
+static void work(const struct run *run)
+{
+    if (run->work_s == 0)
+        return;
+    double until_s = seconds_of(CLOCK_MONOTONIC) + run->work_s;
+    while (seconds_of(CLOCK_MONOTONIC) < until_s)
+        continue;
 }
 
 /* Records the end of a caller's pair, and returns whether the caller should begin another. */
@@ -62,6 +72,7 @@ static void acquire(ticketing_client *client, struct run *run, struct caller *ca
     ticketing_call *call;
     ticketing_error error;
     options.lease_ms = atoi(LEASE_MS);
+    work(run);
     check(ticketing_begin_acquire(client, &key, 1, &options, &call, &error) == TICKETING_OK, "begin_acquire failed");
     ticketing_call_watch(call, caller);
     run->active++;
@@ -78,6 +89,7 @@ static void answered(ticketing_client *client, struct run *run, ticketing_call *
     run->active--;
     if (ticket) {
         caller->ticket = ticket;
+        work(run);
         ticketing_begin_release(ticket, &call);
         ticketing_call_watch(call, caller);
         run->active++;
@@ -103,8 +115,9 @@ static void ours(void *client, struct run *run)
 
 /* The hiredis benchmark. All callers share one pipeline, and replies arrive in command order. */
 
-static void lock(redisContext *redis, struct caller *caller)
+static void lock(redisContext *redis, const struct run *run, struct caller *caller)
 {
+    work(run);
     caller->is_unlocking = 0;
     redisAppendCommand(redis, "SET %s %s NX PX " LEASE_MS, caller->key, caller->key);
 }
@@ -113,7 +126,7 @@ static void theirs(void *redis, struct run *run)
 {
     struct caller *line[CALLERS_MAX];
     for (run->active = 0; run->active < run->count; run->active++)
-        lock(redis, line[run->active] = &run->callers[run->active]);
+        lock(redis, run, line[run->active] = &run->callers[run->active]);
     for (int next = 0; run->active > 0; next = (next + 1) % run->count) {
         struct caller *caller = line[next];
         redisReply *reply;
@@ -123,7 +136,7 @@ static void theirs(void *redis, struct run *run)
         if (caller->is_unlocking) {
             check(reply->type == REDIS_REPLY_INTEGER && reply->integer == 1, "the key was not deleted");
             if (count_pair(run, caller)) {
-                lock(redis, caller);
+                lock(redis, run, caller);
             } else {
                 line[next] = NULL;
                 run->active--;
@@ -131,6 +144,7 @@ static void theirs(void *redis, struct run *run)
         } else {
             check(reply->type == REDIS_REPLY_STATUS, "the key was not free");
             caller->is_unlocking = 1;
+            work(run);
             redisAppendCommand(redis, run->unlock, caller->key, caller->key);
         }
         freeReplyObject(reply);
@@ -166,7 +180,7 @@ int main(int count, char **arguments)
 {
     ticketing_client *client;
     ticketing_error error;
-    check(count == 7, "arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK");
+    check(count == 8, "arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK WORK");
     if (ticketing_connect(arguments[1], NULL, &client, &error) != TICKETING_OK)
         check(0, error.text);
     redisContext *redis = redisConnect("127.0.0.1", atoi(arguments[2]));
@@ -174,6 +188,7 @@ int main(int count, char **arguments)
     struct run run = {.count = atoi(arguments[5]), .times_us = calloc(PAIRS_MAX, sizeof(float))};
     check(run.count > 0 && run.count <= CALLERS_MAX, "CALLERS must be 1 to 64");
     check(run.times_us != NULL, "out of memory");
+    run.work_s = atof(arguments[7]);
     run.unlock = strcmp(arguments[6], "DELEX") == 0 ? "DELEX %s IFEQ %s" : "DELIFEQ %s %s";
     for (int round = 0; round <= atoi(arguments[3]); round++) { /* Round 0 is a warm-up. */
         measure("ticketing", ours, client, run, atof(arguments[4]), round > 0);

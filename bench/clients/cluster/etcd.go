@@ -24,12 +24,12 @@ type etcdLocker struct {
 	session *concurrency.Session
 }
 
-func openEtcd(ctx context.Context, endpoints []string) (locker, error) {
-	return dialEtcd(ctx, endpoints)
+func (d dialer) openEtcd(ctx context.Context, endpoints []string) (locker, error) {
+	return d.dialEtcd(ctx, endpoints)
 }
 
 func holdEtcd(ctx context.Context, endpoints []string, key string, lease time.Duration) (<-chan struct{}, error) {
-	client, err := dialEtcd(ctx, endpoints, concurrency.WithTTL(int(lease.Seconds())))
+	client, err := dialer{}.dialEtcd(ctx, endpoints, concurrency.WithTTL(int(lease.Seconds())))
 	if err != nil {
 		return nil, err
 	}
@@ -37,9 +37,10 @@ func holdEtcd(ctx context.Context, endpoints []string, key string, lease time.Du
 	return client.session.Done(), err
 }
 
-func dialEtcd(ctx context.Context, endpoints []string, options ...concurrency.SessionOption) (*etcdLocker, error) {
+func (d dialer) dialEtcd(ctx context.Context, endpoints []string, options ...concurrency.SessionOption) (*etcdLocker, error) {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            endpoints,
+		TLS:                  d.tls,
 		DialTimeout:          dialTimeout,
 		DialKeepAliveTime:    keepAliveTime,
 		DialKeepAliveTimeout: keepAliveTimeout,

@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+	"os"
 )
 
 // locker abstracts the client library being benchmarked. Its close method closes the library's
@@ -20,14 +23,32 @@ type held struct {
 
 type opener func(ctx context.Context, endpoints []string) (locker, error)
 
-func openerOf(peer string) (opener, error) {
+// dialer opens clients, with TLS unless its configuration is nil.
+type dialer struct{ tls *tls.Config }
+
+// openerOf returns a peer's opener. It uses TLS if ca names the file of an authority.
+func openerOf(peer, ca string) (opener, error) {
+	var with dialer
+	if ca != "" {
+		if peer == "redsync" {
+			return nil, fmt.Errorf("-ca can't be used with -peer %s", peer)
+		}
+		text, err := os.ReadFile(ca)
+		if err != nil {
+			return nil, err
+		}
+		with.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+		if !with.tls.RootCAs.AppendCertsFromPEM(text) {
+			return nil, fmt.Errorf("%s has no certificate", ca)
+		}
+	}
 	switch peer {
 	case "etcd":
-		return openEtcd, nil
+		return with.openEtcd, nil
 	case "redsync":
 		return openRedsync, nil
 	case "ticketing":
-		return openTicketing, nil
+		return with.openTicketing, nil
 	}
 	return nil, fmt.Errorf("-peer is %q; expected etcd, redsync or ticketing", peer)
 }

@@ -47,6 +47,7 @@ func loadCommand(arguments []string) (*figures, error) {
 	flags := flag.NewFlagSet("load", flag.ExitOnError)
 	peer := flags.String("peer", "ticketing", "etcd, redsync or ticketing")
 	endpoints := flags.String("endpoints", "", "the leader's `HOST:PORT`")
+	ca := flags.String("ca", "", "use TLS, and trust the authority in this `FILE`")
 	name := flags.String("job", "pairs", "pairs, arrivals or contended")
 	callers := flags.Int("callers", 64, "callers, each with a connection of its own")
 	rate := flags.Float64("rate", 500, "job arrivals: requests per second")
@@ -62,7 +63,7 @@ func loadCommand(arguments []string) (*figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	open, err := openerOf(*peer)
+	open, err := openerOf(*peer, *ca)
 	if err != nil {
 		return nil, err
 	}
@@ -92,9 +93,9 @@ func watchCommand(arguments []string) error {
 	}
 	switch *peer {
 	case "etcd":
-		load.open, load.hold = openEtcd, holdEtcd
+		load.open, load.hold = dialer{}.openEtcd, holdEtcd
 	case "ticketing":
-		load.open, load.hold = openTicketing, holdTicketing
+		load.open, load.hold = dialer{}.openTicketing, holdTicketing
 	default:
 		return fmt.Errorf("-peer is %q; expected etcd or ticketing", *peer)
 	}

@@ -12,8 +12,12 @@ import (
 // TICKETING_SECRET.
 type ticketingLocker struct{ client *ticketing.Client }
 
-func openTicketing(ctx context.Context, endpoints []string) (locker, error) {
-	client, err := ticketing.Dial(ctx, "ticketing://"+strings.Join(endpoints, ","))
+func (d dialer) openTicketing(ctx context.Context, endpoints []string) (locker, error) {
+	scheme, options := "ticketing://", []ticketing.Option{}
+	if d.tls != nil {
+		scheme, options = "ticketings://", append(options, ticketing.TLS(d.tls))
+	}
+	client, err := ticketing.Dial(ctx, scheme+strings.Join(endpoints, ","), options...)
 	if err != nil {
 		return nil, err
 	}

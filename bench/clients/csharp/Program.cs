@@ -7,8 +7,7 @@ using System.Threading.Tasks;
 
 namespace Ticketing.Bench
 {
-    /// <summary>Benchmarks the C# client. See ../README.md for the arguments and output format. The client is
-    /// not compared with Redis, because our .NET SDK can't install the StackExchange.Redis package.</summary>
+    /// <summary>Benchmarks the C# client. See ../README.md for the arguments and output format.</summary>
     internal static class Program
     {
         private static readonly AcquireOptions Options = new AcquireOptions { Lease = TimeSpan.FromMinutes(1) };
@@ -18,16 +17,28 @@ namespace Ticketing.Bench
             var rounds = int.Parse(arguments[2], CultureInfo.InvariantCulture);
             var seconds = double.Parse(arguments[3], CultureInfo.InvariantCulture);
             var callers = int.Parse(arguments[4], CultureInfo.InvariantCulture);
+            var work = double.Parse(arguments[6], CultureInfo.InvariantCulture);
             await using var client = await TicketingClient.ConnectAsync(arguments[0]);
             for (var round = 0; round <= rounds; round++)
             {
-                var line = await MeasureAsync(client, callers, seconds);
-                if (round > 0) // Round 0 is a warm-up.
+                // Round 0 is a warm-up. It has no work, so that it makes enough calls.
+                var line = await MeasureAsync(client, callers, seconds, round > 0 ? work : 0);
+                if (round > 0)
                     Console.WriteLine(line);
             }
         }
 
-        private static async Task<string> MeasureAsync(TicketingClient client, int callers, double seconds)
+        private static void Work(Stopwatch clock, double seconds)
+        {
+            if (seconds == 0)
+                return;
+            var until = clock.Elapsed.TotalSeconds + seconds;
+            while (clock.Elapsed.TotalSeconds < until)
+            {
+            }
+        }
+
+        private static async Task<string> MeasureAsync(TicketingClient client, int callers, double seconds, double work)
         {
             var process = Process.GetCurrentProcess();
             var cpu = process.TotalProcessorTime;
@@ -38,7 +49,9 @@ namespace Ticketing.Bench
                 var began = clock.Elapsed.TotalSeconds;
                 do
                 {
+                    Work(clock, work);
                     var ticket = await client.AcquireAsync($"orders/{number}", Options);
+                    Work(clock, work);
                     await ticket.ReleaseAsync();
                     var ended = clock.Elapsed.TotalSeconds;
                     own.Add((ended - began) * 1e6);

@@ -23,6 +23,16 @@ const lease = time.Minute
 // pair acquires and releases a lock once. It returns an error if either step fails.
 type pair func(ctx context.Context, caller int) error
 
+// job is how long a caller computes before each call.
+type job time.Duration
+
+func (j job) work() {
+	if j > 0 {
+		for until := time.Now().Add(time.Duration(j)); time.Now().Before(until); {
+		}
+	}
+}
+
 // contestant is one of the implementations being compared.
 type contestant struct {
 	name string
@@ -30,21 +40,22 @@ type contestant struct {
 }
 
 func main() {
-	if len(os.Args) != 7 {
-		log.Fatal("arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK")
+	if len(os.Args) != 8 {
+		log.Fatal("arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK WORK")
 	}
 	rounds, err := strconv.Atoi(os.Args[3])
 	duration, err2 := time.ParseDuration(os.Args[4] + "s")
 	callers, err3 := strconv.Atoi(os.Args[5])
-	if err := errors.Join(err, err2, err3); err != nil {
+	work, err4 := time.ParseDuration(os.Args[7] + "s")
+	if err := errors.Join(err, err2, err3, err4); err != nil {
 		log.Fatal(err)
 	}
-	if err := run(os.Args[1], "127.0.0.1:"+os.Args[2], os.Args[6], rounds, callers, duration); err != nil {
+	if err := run(os.Args[1], "127.0.0.1:"+os.Args[2], os.Args[6], rounds, callers, duration, job(work)); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(url, address, unlock string, rounds, callers int, duration time.Duration) error {
+func run(url, address, unlock string, rounds, callers int, duration time.Duration, between job) error {
 	ctx := context.Background()
 	client, err := ticketing.Dial(ctx, url)
 	if err != nil {
@@ -62,9 +73,9 @@ func run(url, address, unlock string, rounds, callers int, duration time.Duratio
 	defer batching.Close()
 
 	contestants := []contestant{
-		{name: "ticketing", pair: ticketingPair(client)},
-		{name: "go-redis", pair: redisPair(pooled, unlock)},
-		{name: "go-redis-autopipeline", pair: redisPair(batching, unlock)},
+		{name: "ticketing", pair: ticketingPair(client, between)},
+		{name: "go-redis", pair: redisPair(pooled, unlock, between)},
+		{name: "go-redis-autopipeline", pair: redisPair(batching, unlock, between)},
 	}
 	for round := range rounds + 1 {
 		for _, c := range contestants {
@@ -80,12 +91,14 @@ func run(url, address, unlock string, rounds, callers int, duration time.Duratio
 	return nil
 }
 
-func ticketingPair(client *ticketing.Client) pair {
+func ticketingPair(client *ticketing.Client, between job) pair {
 	return func(ctx context.Context, caller int) error {
+		between.work()
 		ticket, err := client.Acquire(ctx, key(caller), ticketing.Lease(lease))
 		if err != nil {
 			return err
 		}
+		between.work()
 		return ticket.Release(ctx)
 	}
 }
@@ -97,13 +110,15 @@ type redisCommands interface {
 	SetNX(ctx context.Context, key string, value any, expiration time.Duration) *redis.BoolCmd
 }
 
-func redisPair(commands redisCommands, unlock string) pair {
+func redisPair(commands redisCommands, unlock string, between job) pair {
 	return func(ctx context.Context, caller int) error {
 		owner := fmt.Sprint("owner-", caller)
+		between.work()
 		taken, err := commands.SetNX(ctx, key(caller), owner, lease).Result()
 		if err != nil || !taken {
 			return errors.Join(err, fmt.Errorf("SET NX: %v", taken))
 		}
+		between.work()
 		var deleted int64
 		if unlock == "DELEX" {
 			deleted, err = commands.DelExArgs(ctx, key(caller), redis.DelExArgs{Mode: "IFEQ", MatchValue: owner}).Result()

@@ -1,5 +1,4 @@
 import io.github.ticketingproject.AcquireOptions;
-import io.github.ticketingproject.Ticket;
 import io.github.ticketingproject.TicketingClient;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.SetArgs;
@@ -16,12 +15,16 @@ import java.util.Locale;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.stream.LongStream;
 
 /** Benchmarks the Java client against Lettuce. See ../README.md for arguments and output. */
 public final class Bench {
     private static final int WARM_UP_ROUNDS = 36; // The JIT compiler shares a core with the callers.
     private static final Duration LEASE = Duration.ofMinutes(1);
+
+    /** How long the caller computes before each call. The warm-up has no work, so that it makes enough calls. */
+    private static long workNs;
 
     private enum Unlock implements ProtocolKeyword {
         DELEX,
@@ -86,6 +89,17 @@ public final class Bench {
         }
     }
 
+    /** Makes a call. A caller that works does so on its own thread, and waits there for the result. */
+    private static <T> CompletionStage<T> afterWork(Supplier<CompletionStage<T>> call) {
+        if (workNs == 0) {
+            return call.get();
+        }
+        for (long beganNs = System.nanoTime(); System.nanoTime() - beganNs < workNs; ) {
+            Thread.onSpinWait();
+        }
+        return CompletableFuture.completedFuture(call.get().toCompletableFuture().join());
+    }
+
     private static long cpuNs() {
         return ((com.sun.management.OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean())
                 .getProcessCpuTime();
@@ -93,7 +107,7 @@ public final class Bench {
 
     private static CompletionStage<?> lockInRedis(
             RedisAsyncCommands<String, String> redis, Unlock unlock, String key) {
-        return redis.set(key, key, SetArgs.Builder.nx().px(LEASE.toMillis()))
+        return afterWork(() -> redis.set(key, key, SetArgs.Builder.nx().px(LEASE.toMillis())))
                 .thenCompose(
                         answer -> {
                             check("OK".equals(answer), key + " was not free");
@@ -102,7 +116,7 @@ public final class Bench {
                                 words.add("IFEQ");
                             }
                             var output = new IntegerOutput<>(StringCodec.UTF8);
-                            return redis.dispatch(unlock, output, words.addValue(key));
+                            return afterWork(() -> redis.dispatch(unlock, output, words.addValue(key)));
                         })
                 .thenAccept(deleted -> check(deleted == 1, key + " was not deleted"));
     }
@@ -123,9 +137,12 @@ public final class Bench {
         try (TicketingClient client = TicketingClient.builder().url(arguments[0]).build()) {
             RedisAsyncCommands<String, String> redis = peer.connect().async();
             for (int round = 1 - WARM_UP_ROUNDS; round <= rounds; round++) {
+                workNs = round > 0 ? (long) (Double.parseDouble(arguments[6]) * 1e9) : 0;
                 measure(
                         "ticketing",
-                        key -> client.acquireAsync(key, options).thenCompose(Ticket::releaseAsync),
+                        key ->
+                                afterWork(() -> client.acquireAsync(key, options))
+                                        .thenCompose(ticket -> afterWork(ticket::releaseAsync)),
                         callers,
                         seconds,
                         round > 0);

@@ -9,7 +9,14 @@ import { connect } from "../../../clients/js/build/src/index.js";
 
 const LEASE_MS = 60_000;
 const WARM_UP_ROUNDS = 5; // The JIT compiler shares a core with the callers.
-const [url, redisPort, rounds, seconds, callers, unlock] = process.argv.slice(2);
+const [url, redisPort, rounds, seconds, callers, unlock, workSeconds] = process.argv.slice(2);
+let workMs = 0; // The warm-up has no work, so that it makes enough calls.
+
+function work() {
+  if (workMs === 0) return;
+  const until = performance.now() + workMs;
+  while (performance.now() < until);
+}
 
 /**
  * Runs one acquire/release loop per caller, each on a separate key, and returns a one-line summary.
@@ -44,20 +51,25 @@ const condition = unlock === "DELEX" ? ["IFEQ"] : [];
 
 function lockIn(redis) {
   return async (key) => {
+    work();
     assert.equal(await redis.set(key, key, "PX", LEASE_MS, "NX"), "OK");
+    work();
     assert.equal(await redis.call(unlock, key, ...condition, key), 1);
   };
 }
 
 const sides = {
   ticketing: async (key) => {
+    work();
     const ticket = await client.acquire(key, { leaseMs: LEASE_MS });
+    work();
     await ticket.release();
   },
   ioredis: lockIn(plain),
   "ioredis-autopipeline": lockIn(piped),
 };
 for (let round = 1 - WARM_UP_ROUNDS; round <= rounds; round += 1) {
+  if (round > 0) workMs = workSeconds * 1000;
   for (const [side, pair] of Object.entries(sides)) {
     const line = await measure(side, pair);
     if (round > 0) console.log(line);

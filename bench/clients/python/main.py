@@ -16,7 +16,8 @@ import ticketing
 import ticketing.sync
 
 LEASE_S = 60
-STYLE, URL, REDIS_PORT, ROUNDS, SECONDS, CALLERS, UNLOCK = sys.argv[1:]
+STYLE, URL, REDIS_PORT, ROUNDS, SECONDS, CALLERS, UNLOCK, WORK = sys.argv[1:]
+WORK_S = float(WORK)
 CONDITION = ("IFEQ",) if UNLOCK == "DELEX" else ()
 PEER = "redis-py+hiredis" if redis.utils.HIREDIS_AVAILABLE else "redis-py"
 
@@ -44,6 +45,13 @@ class Run:
             print(side, round(pairs / seconds), *(f"{span * 1e6:.1f}" for span in spans))
 
 
+def work() -> None:
+    if WORK_S:
+        until = time.monotonic() + WORK_S
+        while time.monotonic() < until:
+            pass
+
+
 def check(key: str, taken: object, deleted: object) -> None:
     if not taken or deleted != 1:
         raise AssertionError(f"{key} was not free, or was not deleted")
@@ -54,11 +62,15 @@ async def with_asyncio() -> None:
     async with ticketing.connect(URL) as client, peer:
 
         async def ours(key: str) -> None:
+            work()
             ticket = await client.acquire(key, lease=LEASE_S)
+            work()
             await ticket.release()
 
         async def theirs(key: str) -> None:
+            work()
             taken = await peer.set(key, key, nx=True, px=LEASE_S * 1000)
+            work()
             check(key, taken, await peer.execute_command(UNLOCK, key, *CONDITION, key))
 
         async def call(run: Run, pair: Callable[[str], Awaitable[None]], key: str) -> None:
@@ -82,10 +94,15 @@ def blocking(key: str = "orders/0") -> None:
     with ticketing.sync.connect(URL) as client, peer:
 
         def ours() -> None:
-            client.acquire(key, lease=LEASE_S).release()
+            work()
+            ticket = client.acquire(key, lease=LEASE_S)
+            work()
+            ticket.release()
 
         def theirs() -> None:
+            work()
             taken = peer.set(key, key, nx=True, px=LEASE_S * 1000)
+            work()
             check(key, taken, peer.execute_command(UNLOCK, key, *CONDITION, key))
 
         for number in range(int(ROUNDS) + 1):

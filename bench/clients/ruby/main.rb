@@ -8,10 +8,18 @@ require_relative '../../../clients/ruby/lib/ticketing'
 require 'redis'
 
 LEASE = 60
+WORK = Float(ARGV.fetch(6))
 DRIVERS = { 'redis-rb' => :ruby, 'redis-rb+hiredis' => :hiredis }.freeze
 
 def now
   Process.clock_gettime(Process::CLOCK_MONOTONIC)
+end
+
+def work
+  return if WORK.zero?
+
+  ends = now + WORK
+  nil while now < ends
 end
 
 # Calls the block until the deadline, and returns how long each call took.
@@ -43,9 +51,18 @@ def summary(side, times, seconds, cpu)
   [side, (pairs / seconds).round, *spans.map { |span| (span * 1e6).round(1) }].join(' ')
 end
 
+def lock_in_ticketing(client, key)
+  work
+  ticket = client.acquire(key, lease: LEASE)
+  work
+  ticket.release
+end
+
 def lock_in_redis(redis, key, unlock)
+  work
   raise "#{key} was not free" unless redis.set(key, key, nx: true, px: LEASE * 1000)
 
+  work
   deleted = unlock == 'DELEX' ? redis.call(unlock, key, 'IFEQ', key) : redis.call(unlock, key, key)
   raise "#{key} was not deleted" unless deleted == 1
 end
@@ -62,7 +79,7 @@ end
 url, redis_port, rounds, seconds, callers, unlock = ARGV
 callers = callers.to_i
 Ticketing.connect(url) do |client|
-  sides = { 'ticketing' => ->(key, _) { client.acquire(key, lease: LEASE).release } }
+  sides = { 'ticketing' => ->(key, _) { lock_in_ticketing(client, key) } }
   sides.merge!(redis_sides(redis_port.to_i, callers, unlock))
   (rounds.to_i + 1).times do |round|
     lines = sides.map { |side, pair| measure(side, pair, callers, seconds.to_f) }

@@ -142,7 +142,10 @@ func watch(isKilled *atomic.Bool, outcomes chan<- ticketing.Event) func(ticketin
 	return func(event ticketing.Event) {
 		_, isConnected := event.(ticketing.Connected)
 		_, isExtended := event.(ticketing.Extended)
-		_, isLost := event.(ticketing.Lost)
+		lost, isLost := event.(ticketing.Lost)
+		if isLost {
+			log.Printf("lost: %+v", lost)
+		}
 		isNew = isNew || isConnected && isKilled.Load()
 		if !isDone && (isLost || isNew && isExtended) {
 			isDone = true

@@ -18,6 +18,22 @@ fn cpu_us() -> f64 {
     ticks * 10_000.0
 }
 
+/// How long a measurement lasts, and how long a caller computes before each call.
+#[derive(Clone, Copy)]
+struct Times {
+    length: Duration,
+    work: Duration,
+}
+
+impl Times {
+    fn work(self) {
+        if !self.work.is_zero() {
+            let until = Instant::now() + self.work;
+            while Instant::now() < until {}
+        }
+    }
+}
+
 /// Runs one measurement, and returns its line of results without the client's name.
 async fn round<F>(callers: usize, caller: impl Fn(String) -> F) -> Result<String, Failure>
 where
@@ -37,10 +53,13 @@ where
 }
 
 /// Returns the start time, followed by the time at which each pair ended.
-async fn ours(client: Client, key: String, length: Duration) -> Result<Vec<Instant>, Failure> {
+async fn ours(client: Client, key: String, times: Times) -> Result<Vec<Instant>, Failure> {
     let mut ends = vec![Instant::now()];
-    while ends[ends.len() - 1] < ends[0] + length {
-        client.acquire(key.as_bytes()).lease(LEASE).await?.release().await?;
+    while ends[ends.len() - 1] < ends[0] + times.length {
+        times.work();
+        let ticket = client.acquire(key.as_bytes()).lease(LEASE).await?;
+        times.work();
+        ticket.release().await?;
         ends.push(Instant::now());
     }
     Ok(ends)
@@ -50,14 +69,16 @@ async fn theirs(
     mut connection: MultiplexedConnection,
     unlock: String,
     key: String,
-    length: Duration,
+    times: Times,
 ) -> Result<Vec<Instant>, Failure> {
     let condition = (unlock == "DELEX").then_some("IFEQ");
     let mut ends = vec![Instant::now()];
-    while ends[ends.len() - 1] < ends[0] + length {
+    while ends[ends.len() - 1] < ends[0] + times.length {
+        times.work();
         let mut set = redis::cmd("SET");
         set.arg(&key).arg(&key).arg("NX").arg("PX").arg(LEASE.as_millis() as u64);
         let taken: Option<String> = set.query_async(&mut connection).await?;
+        times.work();
         let deleted: u64 = redis::cmd(&unlock).arg(&key).arg(condition).arg(&key).query_async(&mut connection).await?;
         if taken.is_none() || deleted != 1 {
             return Err("a key was not free, or no longer existed".into());
@@ -68,17 +89,18 @@ async fn theirs(
 }
 
 async fn compare(arguments: &[String]) -> Result<(), Failure> {
-    let [_, url, redis_port, rounds, seconds, callers, unlock] = arguments else {
-        return Err("arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK".into());
+    let [_, url, redis_port, rounds, seconds, callers, unlock, work] = arguments else {
+        return Err("arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK WORK".into());
     };
     let (rounds, callers) = (rounds.parse::<u32>()?, callers.parse()?);
-    let length = Duration::from_secs_f64(seconds.parse()?);
+    let times =
+        Times { length: Duration::from_secs_f64(seconds.parse()?), work: Duration::from_secs_f64(work.parse()?) };
     let client = Client::connect(url.as_str()).await?;
     let redis = redis::Client::open(format!("redis://127.0.0.1:{redis_port}/"))?;
     let connection = redis.get_multiplexed_async_connection().await?;
     for number in 0..=rounds {
-        let mine = round(callers, |key| ours(client.clone(), key, length)).await?;
-        let other = round(callers, |key| theirs(connection.clone(), unlock.clone(), key, length)).await?;
+        let mine = round(callers, |key| ours(client.clone(), key, times)).await?;
+        let other = round(callers, |key| theirs(connection.clone(), unlock.clone(), key, times)).await?;
         if number > 0 {
             // The first round is only a warm-up.
             println!("ticketing {mine}\nredis-rs {other}");
