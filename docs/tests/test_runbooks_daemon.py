@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from machines import Machine, Site, eventually
+from machines import REFERENCE, Machine, Site, eventually
 from runbooks import Reader, follows
 from test_runbooks_recovery import RESTORE, choose
 
@@ -215,7 +215,7 @@ def test_the_admin_port_of_each_server_admits_its_clients(server: Machine, reade
     (server.home / "call.py").write_text(GRPC_CALL)
     administer()
     server.run("python call.py")
-    reader.understands("authorization: Bearer SECRET")
+    reader.understands("authorization: Bearer SECRET", REFERENCE)
 
     move(reader, THERE, server)
     administer()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from machines import DAEMON, Machine, Site, eventually
+from machines import DAEMON, REFERENCE, Machine, Site, eventually
 from runbooks import Reader, follows
 from test_runbooks_recovery import RESTORE, choose
 
@@ -153,7 +153,7 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
 def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Reader) -> None:
     node = site.add(0)
     if site.program == DAEMON:
-        reader.understands("listen-v3")
+        reader.understands("listen-v3", REFERENCE)
     else:
         node.set(listen_v3="127.0.0.1:5226")
     node.run("systemctl start ticketing")

@@ -84,7 +84,9 @@ def test_followers_catch_up_from_a_large_snapshot(tmp_path: Path) -> None:
         leader, follower = cluster.nodes[slot], cluster.nodes[slot - 1]
         follower.kill()
         make_table_large(leader)
-        while (tmp_path / str(slot) / "wal-000000000001").exists():
+        # The pause may change the leader, so neither node may have the whole log.
+        firsts = [tmp_path / str(other % 3) / "wal-000000000001" for other in (slot, slot - 2)]
+        while any(first.exists() for first in firsts):
             outrun_the_trailing_log(leader)
         cluster.pause(slot)
         cluster.pause(slot - 2)
