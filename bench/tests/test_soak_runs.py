@@ -20,7 +20,7 @@ def test_long_runs_have_names_of_their_own():
 def test_modules_of_their_own_folder_are_there():
     for run in long_runs():
         if run.folder:
-            module = ROOT_DIR / run.folder / run.command[2]
+            module = ROOT_DIR / run.folder / run.command[2].replace(".", "/")
             assert (module / "__main__.py").is_file() or module.with_suffix(".py").is_file()
 
 
