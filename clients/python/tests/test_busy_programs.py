@@ -70,10 +70,11 @@ def test_a_job_that_works_in_blocking_steps_keeps_its_connection(
 
 def test_a_job_that_works_in_long_steps_keeps_its_lock(run: Callable[..., Any]) -> None:
     """REQ-HOST-TURNS: two steps exceed the idle timeout, so the client may have to reconnect."""
+    events: list[str] = []
 
     async def main(url: str) -> None:
         async with (
-            ticketing.connect(url) as client,
+            ticketing.connect(url, on_event=lambda event: events.append(event.kind)) as client,
             client.acquire("k", lease=17, auto_extend=True),
         ):
             for _ in range(9):
@@ -81,6 +82,8 @@ def test_a_job_that_works_in_long_steps_keeps_its_lock(run: Callable[..., Any]) 
 
     with ServerProcess(keepalive="1s") as server:
         run(main(server.url))
+    if run is not asyncio.run:  # uvloop reconnects too slowly, so its pings must be in time
+        assert "disconnected" not in events
 
 
 def test_a_client_connects_between_blocking_steps(url: str, run: Callable[..., Any]) -> None:

@@ -41,6 +41,9 @@ if TYPE_CHECKING:
     from ticketing._tls import Session, Tls
 
 _EXIT_POLL_S = 0.005
+_SHARING_LOOPS = ("asyncio.unix_events", "uvloop")
+"""The modules of the event loops that tolerate a read by someone else. rloop, for one, takes the
+empty read that follows for the end of the stream."""
 
 
 class Wire(Connection, asyncio.BufferedProtocol):
@@ -56,7 +59,7 @@ class Wire(Connection, asyncio.BufferedProtocol):
         super().__init__(serial, sock, session)
         self._driver = driver
         self.is_given = sys.platform == "win32"  # there, the loop owns a socket while it connects
-        """Whether the socket belongs to the event loop, so that nothing else may use it."""
+        """Whether the socket belongs to the event loop."""
         self.transport: asyncio.Transport | None = None
         self.write: Callable[[bytes], None] = self._write
         # Reuse one read buffer. Otherwise asyncio allocates 256 KiB per read, which costs three
@@ -94,7 +97,7 @@ class Wire(Connection, asyncio.BufferedProtocol):
             self._deliver(self.decrypt, data)
 
     def read_now(self) -> None:
-        """Serve a socket that the event loop hasn't been given yet."""
+        """Read what has arrived, without waiting for the event loop."""
         if not self.is_connected:
             try:
                 self.socket.getpeername()
@@ -334,8 +337,11 @@ class LoopDriver(Driver):
             self._flush()
 
     def _read_sockets(self) -> None:
+        # A busy loop reads a pong one step late, and the next ping could miss the idle timeout.
+        may_share = self._is_stalling and type(self.loop).__module__ in _SHARING_LOOPS
         for wire in list(self._wires.values()):
-            if not wire.is_given and wire.serial in self._wanted:
+            is_shared = may_share and wire.transport and not wire.transport.is_closing()
+            if (is_shared or not wire.is_given) and wire.serial in self._wanted:
                 wire.read_now()
 
     def _flush(self) -> None:
