@@ -5,6 +5,8 @@ from __future__ import annotations
 import socket
 import threading
 import time
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -147,12 +149,14 @@ def test_a_slow_reader_is_given_up_after_thirty_seconds(
 ) -> None:
     server = own_server("--max-unsent-bytes", "65536")
     bystander = connect(server)
+    others = open_sockets(server)
     started = time.monotonic()
     flood = Flood(connect(server), key, 100_000)
+    (flooded,) = open_sockets(server) - others
     assert flood.settle(bystander, 15) <= SLOWEST_S
-    assert count_connections(server) == 2, "given up too early"
+    assert flooded in open_sockets(server), "given up too early"
     deadline = started + 90
-    while count_connections(server) == 2:
+    while flooded in open_sockets(server):
         assert time.monotonic() < deadline, "a client that never read is still connected"
         bystander.ping()
         time.sleep(0.1)
@@ -186,7 +190,10 @@ def await_that_it_stops_reading(
 
 
 def unread_bytes(server: StartedServer) -> list[int]:
-    """Return, for each open connection, the number of bytes that the server has not read yet."""
+    """Return, for each open connection, the number of bytes that the server has not read yet.
+
+    The kernel repeats or skips rows while other sockets come and go, so don't trust one reading.
+    """
     port = f":{server.tcp.port:04X}"
     with open(f"/proc/{server.pid}/net/tcp") as table:
         rows = [line.split() for line in table.readlines()[1:]]
@@ -198,9 +205,13 @@ def unread_bytes(server: StartedServer) -> list[int]:
     )
 
 
-def count_connections(server: StartedServer) -> int:
-    """Return the number of open TCP connections to the server."""
-    return len(unread_bytes(server))
+def open_sockets(server: StartedServer) -> set[str]:
+    """Return a name for each socket that the server has open."""
+    names = set()
+    for descriptor in Path(f"/proc/{server.pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            names.add(str(descriptor.readlink()))
+    return {name for name in names if name.startswith("socket:")}
 
 
 def whole_frames(data: bytes) -> list[tuple[str, dict[str, Any]]]:
