@@ -45,6 +45,8 @@ RESULTS = Path(__file__).resolve().parent / "results"
 ROUNDS = 5
 OTHER_USE_MAX = 0.1
 FAILURES = "failures"
+OTHER_NAMES = {"ticketingd-cluster-pipelined": "steady-0", "ticketingd-cluster-memory": "steady-0"}
+"""Names that --only has in a release, and the rows that measure the same."""
 MISSING = {
     "engine": servers.ENGINE_MISSING,
     "ticketingd": daemon.MISSING,
@@ -160,6 +162,7 @@ def read_arguments() -> argparse.Namespace:
 
 
 def figures_named(patterns: list[str]) -> list[Figure]:
+    patterns = [OTHER_NAMES.get(each, each) for each in patterns]
     return [row for row in FIGURES if any(fnmatchcase(row.name, each) for each in patterns)]
 
 

@@ -12,6 +12,7 @@ import pytest
 from measure import machine, other_servers, redis_servers, table
 from measure.figure import BEST, Result, Spread
 from measure.figures import FIGURES
+from run import figures_named
 
 BY_NAME = {figure.name: figure for figure in FIGURES}
 
@@ -31,6 +32,11 @@ def result(name: str, pairs: list[tuple[dict[str, Any], dict[str, Any]]]) -> Res
     peer = "Redis" if figure.first == BEST else figure.first
     rounds = [{peer: first, figure.second: second} for first, second in pairs]
     return Result(figure, rounds)
+
+
+@pytest.mark.parametrize("name", ["ticketingd-cluster-pipelined", "ticketingd-cluster-memory"])
+def test_a_released_name_still_selects_a_row(name: str) -> None:
+    assert figures_named([name]) == [BY_NAME["steady-0"]]
 
 
 def test_the_ratio_is_the_median_of_the_rounds_own_ratios() -> None:
