@@ -150,7 +150,10 @@ class ClusterHost(Host):
         self.begin_turn()
 
     def _see_first_snapshot(self) -> None:
-        if self.node.raft.log.base_index and not self.history.ledger.last:
+        if not self.node.raft.log.base_index or self.history.ledger.last:
+            return
+        # One turn may apply the first entries and compact them. The ledger must still check those.
+        if all(entry.index > 1 for entry in self.node.applied_after(self._applied)):
             self.history.ledger.begin(self.node.replica.dump())
 
     def configure(self) -> None:

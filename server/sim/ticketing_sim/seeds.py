@@ -36,6 +36,7 @@ KEPT = (
     3000019,  # five nodes with slow disks split the vote until a lease ran out
     6000261,  # the simulator wiped a disk while another one had never stored an entry
     47000425,  # the trial of slow disks left no time for a snapshot's write
+    66500047,  # the ledger took a Rust node's first compaction for the cluster's beginning
 )
 """Seeds that have exposed bugs. When you add one, describe the bug in a comment."""
 PLAIN = 56
