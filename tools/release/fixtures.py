@@ -15,6 +15,7 @@ import io
 import json
 import os
 import shutil
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -40,9 +41,10 @@ WITHOUT_SHARING = "cab426a"
 WITHOUT_SUCCESSION = (WITHOUT_SHARING, "e7edcf54")
 """The releases that neither record a recovery in `replaced` nor found a cluster with a pause."""
 WITHOUT_STOP_FILES = (*WITHOUT_SUCCESSION, "31feb5d3")
+WITHOUT_SET_ASIDE = (*WITHOUT_STOP_FILES, "0985f19c", "0985f19c-ticketingd")
 STOP_FILES = ("stopped-copied", "stopped-replaced", "stopped-gave-way")
 """The file that each slot's directory has in `stopped.tar.gz`."""
-BY_TICKETINGD = ("0985f19c-ticketingd",)
+BY_TICKETINGD = ("0985f19c-ticketingd", "e37a5199-ticketingd")
 """The folders that a release's `ticketingd` wrote. They have no names."""
 PAUSE_S = 6 * 3_600
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
@@ -213,6 +215,14 @@ def run_beside_copy(cluster: ClusterProcesses, copy: Path, settings: dict[str, A
         assert second.wait() == 4
 
 
+def set_aside(work: Path, tool: Sequence[str]) -> None:
+    """Set the durable server's files aside, and restore the backup in their place."""
+    data = f"--data-dir={shutil.copytree(work / 'durable', work / 'set-aside')}"
+    restore = ["restore", f"--snapshot={work / 'backup'}", "--slots=1", "--restart-grace=0"]
+    for words in (["set-aside", "--yes"], restore):
+        subprocess.run([*tool, *words, data], check=True)
+
+
 def pack(folder: Path, into: Path) -> None:
     """Archive a folder, because Git keeps neither permissions nor sparse files."""
 
@@ -258,6 +268,10 @@ def main(work: Path, commit: str, program: str = "") -> None:
     if commit not in WITHOUT_STOP_FILES:
         stop(commit, work / "cluster", work / "stopped", settings)
         pack(work / "stopped", fixtures)
+    if commit not in WITHOUT_SET_ASIDE:
+        in_python = [sys.executable, "-m", "ticketing_server.admin"]
+        set_aside(work, [program, "admin"] if program else in_python)
+        pack(work / "set-aside", fixtures)
     (fixtures / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
 
 

@@ -143,6 +143,6 @@ def test_no_release_starts_on_a_part_of_the_files(tmp_path: Path) -> None:
             seen.add(names)
             for program in programs:
                 said = Server(program=program, data_dir=str(trial.path)).refusal()
-                is_current = program in programs[:2]
-                assert ("was interrupted" if is_current else "identity is missing") in said, place
+                knows_mark = program in [*programs[:2], released_server("e37a5199")]
+                assert ("was interrupted" if knows_mark else "identity is missing") in said, place
     assert len(seen) >= 3

@@ -22,7 +22,6 @@ from tests.programs.flood import acquire, cancel, frame
 from tests.programs.marks import only_python, starts_both
 from tests.programs.relayed import SECRET, SLOT_AT, Relayed, wait_until_closed
 from tests.programs.servers import PYTHON, gauge, released_server, run, status
-from tools import released
 
 pytestmark = pytest.mark.slow
 
@@ -160,8 +159,8 @@ def test_some_settings_rule_relays_out(
     Relayed(stack, tmp_path, tls, own, **settings).expect_no_relay()
 
 
-@pytest.mark.parametrize("commit", [released.COMMITS[1], released.COMMITS[-1]])
-def test_a_released_leader_is_never_dialled(
+@pytest.mark.parametrize("commit", ["e7edcf54", "0985f19c"])
+def test_a_leader_from_before_relays_is_never_dialled(
     stack: ExitStack, tmp_path: Path, program: list[str], commit: str
 ) -> None:
     nodes = Relayed(stack, tmp_path, (), {"program": program}, program=released_server(commit))

@@ -78,7 +78,7 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     assert all(node.alive for node in cluster.nodes[1:])
 
 
-@pytest.mark.parametrize("old_program", ["31feb5d3", "0985f19c"], indirect=True)
+@pytest.mark.parametrize("old_program", released.COMMITS[2:], indirect=True)
 def test_a_successor_with_two_nodes_stops_a_released_node(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start()
     wait_until_ready(*cluster.nodes)

@@ -27,6 +27,7 @@ from tools.release.fixtures import (
     SECRETS,
     SETTINGS,
     STOP_FILES,
+    WITHOUT_SET_ASIDE,
     WITHOUT_SHARING,
     WITHOUT_STOP_FILES,
     WITHOUT_SUCCESSION,
@@ -162,6 +163,19 @@ def test_stopped_nodes_stay_stopped_until_they_are_recovered(
                 assert client.try_acquire("注文/42") is None
                 assert client.try_acquire("a new key") is not None
             node.kill()
+
+
+@pytest.mark.parametrize("commit", [it for it in WRITERS if it not in WITHOUT_SET_ASIDE])
+def test_a_directory_opens_and_so_do_the_files_that_were_set_aside_in_it(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    (data := tmp_path / "data").mkdir()
+    unpack(commit, "set-aside", data, 2)
+    with Server(data_dir=str(data), **settings) as server:
+        expect(commit, "backup", server.url, lambda: server)
+    earlier = (data / "set-aside/1").rename(tmp_path / "earlier")
+    with Server(data_dir=str(earlier), **settings) as server:
+        expect(commit, "durable", server.url, lambda: server)
 
 
 @both_tools
