@@ -110,8 +110,7 @@ module Ticketing
       assert_equal :closed, ticket.lost_reason # REQ-SHUT-LOST
       assert_equal %w[cancel release], sent.map(&:first)
       drain
-      @now += 1_000 * MS
-      @core.on_time(@now)
+      advance(1000)
       assert_equal 1, drain.grep(Effects::CoreClosed).size
     end
 
@@ -164,6 +163,24 @@ module Ticketing
       @core.close(Call.new, @now)
       connect
       assert_equal ['release'], sent.map(&:first)
+    end
+
+    # REQ-ERROR-OUTAGE
+    def test_a_timeout_says_whether_a_server_answered
+      { held: 0, frozen: 0, reconnecting: 1, dead: 3 }.each do |state, failures|
+        setup
+        call, request = acquire(wait_timeout: 1)
+        sent
+        reply(:timed_out, request_id: request.id) if state == :held
+        failures.times do
+          @core.disconnected(@core.link.serial, ConnectionError.new('refused'), @now)
+          advance(200)
+        end
+        advance(5000)
+        error = outcome(call)
+        assert_equal :timeout, error.kind
+        assert_equal state != :held, error.message.include?('no server answered'), error.message
+      end
     end
 
     # REQ-BOUND-RELEASE REQ-BOUND-QUEUED

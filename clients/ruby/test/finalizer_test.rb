@@ -45,6 +45,32 @@ module Ticketing
       end
     end
 
+    # The wake-up is at risk if it comes just as the caller goes to sleep, so the answer comes at once.
+    def test_a_finalizer_on_a_thread_of_the_program_gets_every_answer
+      in_a_child do
+        calls = Thread::Queue.new
+        Thread.new { loop { calls.pop.settle(1, nil) } }
+        answers = 0
+        Thread.new { finalize { 100.times { answers += Call.new.tap { |call| calls << call }.outcome } } }.join
+        assert_equal 100, answers
+      end
+    end
+
+    def test_a_finalizer_on_a_thread_of_the_program_closes_and_releases
+      in_a_child do
+        tickets = Array.new(20) { connect }.to_h { |client| [client, client.acquire(name, shared: true)] }
+        done = 0
+        closing = proc do |client, ticket|
+          ticket.release
+          client.close
+          ticket.release
+          done += 1
+        end
+        Thread.new { finalize { tickets.each(&closing) } }.join
+        assert_equal 20, done
+      end
+    end
+
     def test_a_finalizer_closes_the_client_but_can_wait_for_no_reply
       in_a_child do
         client = connect

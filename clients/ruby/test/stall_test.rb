@@ -11,6 +11,13 @@ module Ticketing
       @core.on_time(@now += seconds * 1000 * MS)
     end
 
+    def close_without_a_connection
+      setup
+      held(lease: 600)
+      @core.disconnected(@core.link.serial, ConnectionError.new('closed'), @now)
+      @core.close(nil, @now)
+    end
+
     def test_a_late_client_gets_time_to_finish_what_it_began
       start('ticketing://one:1')
       attempt = @core.link.serial
@@ -41,6 +48,38 @@ module Ticketing
       held
       @core.close(nil, @now)
       5.times { stall(2) }
+      assert_predicate @core, :ended?
+    end
+
+    # REQ-SHUT-BOUND
+    def test_close_has_five_seconds_in_a_program_that_blocks_in_steps
+      [100, 250, 500].each do |step_ms|
+        close_without_a_connection
+        ((5000 / step_ms) - 1).times { @core.on_time(@now += step_ms * MS) }
+        refute_predicate @core, :ended?
+        @core.on_time(@now += step_ms * MS)
+        assert_predicate @core, :ended?
+      end
+    end
+
+    # REQ-SHUT-BOUND
+    def test_close_has_one_second_after_a_failed_round
+      close_without_a_connection
+      2.times do
+        @core.disconnected(@core.link.serial, ConnectionError.new('refused'), @now)
+        advance(200)
+      end
+      2.times { @core.on_time(@now += 300 * MS) }
+      assert_predicate @core, :ended?
+    end
+
+    # REQ-SHUT-BOUND
+    def test_close_keeps_its_second_after_one_long_stall
+      close_without_a_connection
+      stall(60)
+      advance(900)
+      refute_predicate @core, :ended?
+      advance(100)
       assert_predicate @core, :ended?
     end
 

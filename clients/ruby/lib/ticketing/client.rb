@@ -166,6 +166,7 @@ module Ticketing
     # block runs. Otherwise, returns the ticket.
     def hold(body, call = Call.new, &start)
       driver = self.driver
+      call.may_queue = true
       return driver.call(call, &start) unless body
 
       begin

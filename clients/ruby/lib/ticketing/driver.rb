@@ -109,7 +109,7 @@ module Ticketing
     def join
       return if Threads.needed?
 
-      @thread.join
+      Threads.join(@thread)
       @log.flush
     end
 

@@ -3,6 +3,10 @@
 module Ticketing
   # Starts the client's helper threads, and knows when Ruby can't start any.
   module Threads
+    # How soon a waiting thread looks for itself whether its wait is over. In a finalizer, Ruby 3.1 loses
+    # a wake-up that comes just as the thread goes to sleep, so no wait may be without a timeout.
+    RECHECK_S = 0.01
+
     module_function
 
     # Whether replies depend on the current thread. The program's finalizers can run on such a thread.
@@ -31,7 +35,13 @@ module Ticketing
         Thread.current.report_on_exception = false
         mutex.synchronize(&block)
       end
-      thread ? thread.value : mutex.synchronize(&block)
+      thread ? join(thread).value : mutex.synchronize(&block)
+    end
+
+    # Like `Thread#join`, but safe in a finalizer.
+    def join(thread)
+      nil until thread.join(RECHECK_S)
+      thread
     end
 
     # Whether the main thread has ended, after which Ruby kills all others and waits for them.

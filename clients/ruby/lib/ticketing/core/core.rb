@@ -71,7 +71,7 @@ module Ticketing
         when Link then heed(due.due(now_ns), now_ns)
         when Scout then due.try_next(now_ns)
         when Patience then settle_call(due.call, error: due.ticket.release_error)
-        else finish_close(now_ns)
+        else tick_close(now_ns)
         end
       end
     end
@@ -99,7 +99,7 @@ module Ticketing
       case alarm
       when Request then now_ns >= alarm.bound_ns
       when Link then alarm.attempting?
-      when Patience, Core then true
+      when Patience then true
       end
     end
 
@@ -153,7 +153,7 @@ module Ticketing
     def round_failed(error, now_ns)
       auth = error.is_a?(AuthError)
       @link.again(now_ns) unless auth
-      return auth && finish_close(now_ns) if @is_closing
+      return auth ? finish_close(now_ns) : @close_timer.round_failed if @is_closing
       return opening_failed(error, now_ns) if @opening
 
       log(@round_failure ? :debug : :warn, error.message)

@@ -52,7 +52,8 @@ module Ticketing
       settle_call(@opening, error: ClosedError.new(@closed_because))
       @opening = nil
       write_off(now_ns)
-      @deadlines.set(self, now_ns + (CLIENT_CLOSE_TIMEOUT_MS * NS_PER_MS))
+      @close_timer = CloseTimer.new(now_ns)
+      tick_close(now_ns)
       finish_close_if_answered(now_ns)
       @link.hurry(now_ns) if @is_closing
     end
@@ -114,9 +115,12 @@ module Ticketing
 
     # Returns the error for a reply timeout, including the cause if it is known.
     def no_reply
-      why = @link.ready? ? @link.endpoint.to_s : @round_failure&.message || 'no server could be reached'
-      ConnectionError.new("no answer within #{@settings.reply_timeout_ns / NS_PER_S.to_f} s (#{why})",
+      ConnectionError.new("no answer within #{@settings.reply_timeout_ns / NS_PER_S.to_f} s (#{why_unanswered})",
                           origin: (@round_failure&.origin unless @link.ready?))
+    end
+
+    def why_unanswered
+      @link.ready? ? @link.endpoint.to_s : @round_failure&.message || 'no server could be reached'
     end
 
     # Times out an acquire request whose deadline has passed. While connected, the client waits
@@ -128,7 +132,8 @@ module Ticketing
       return false if now_ns < request.bound_ns + (overrun_ms * NS_PER_MS)
 
       notify(:timed_out, keys: request.shown_keys, waited: (now_ns - request.called_ns) / NS_PER_S.to_f)
-      give_up(request, wait_timeout(request), now_ns)
+      text = "#{wait_ended(request)}: no server answered (#{why_unanswered})"
+      give_up(request, TimeoutError.new(text, origin: @round_failure&.origin), now_ns)
       true
     end
 
@@ -172,6 +177,11 @@ module Ticketing
         @requests.withdraw(request)
         [request.id, request] if on_a_server
       end
+    end
+
+    def tick_close(now_ns)
+      due_ns = @close_timer.tick(now_ns)
+      due_ns ? @deadlines.set(self, due_ns) : finish_close(now_ns)
     end
 
     def finish_close_if_answered(now_ns)

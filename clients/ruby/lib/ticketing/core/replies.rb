@@ -62,14 +62,11 @@ module Ticketing
       end
 
       notify(:timed_out, keys: request.shown_keys, waited: (now_ns - request.called_ns) / NS_PER_S.to_f)
-      @requests.fail(request, wait_timeout(request))
+      @requests.fail(request, TimeoutError.new(wait_ended(request)))
     end
 
-    def wait_timeout(request)
-      text = "the wait for #{Arguments.quoted(request.shown_keys)} ended after #{request.wait_ms / 1000.0} s"
-      return TimeoutError.new(text) unless @round_failure
-
-      TimeoutError.new("#{text} (#{@round_failure.message})", origin: @round_failure.origin)
+    def wait_ended(request)
+      "the wait for #{Arguments.quoted(request.shown_keys)} ended after #{request.wait_ms / 1000.0} s"
     end
 
     def read_overloaded(reply)
