@@ -25,7 +25,13 @@ final class Programs {
 
     /** Runs a program to its end, and returns what it printed. */
     static String run(String name, String url, String... flags) throws Exception {
-        List<String> words = new ArrayList<>();
+        return runUnder(List.of(), name, url, flags);
+    }
+
+    /** Like {@link #run}, with another command that starts the virtual machine. */
+    static String runUnder(List<String> command, String name, String url, String... flags)
+            throws Exception {
+        List<String> words = new ArrayList<>(command);
         words.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
         words.addAll(List.of("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
         words.addAll(List.of(flags));

@@ -83,6 +83,27 @@ class SettingsTest {
         }
     }
 
+    @Test
+    void aSecretThatJavaGarblesWithoutALocale() throws Exception {
+        assumeTrue(System.getProperty("os.name").equals("Linux"), "the locale matters on Linux");
+        Path file = Files.writeString(folder.resolve("secret"), "0123456789abcdefü");
+        try (TestServer server = new TestServer("--secret-file", file.toString())) {
+            // A shell reads the secret, because this JVM may have no locale either.
+            String secret = "TICKETING_SECRET=$(cat '" + file + "')";
+            String printed = ping(server, secret);
+            assertTrue(printed.contains("LC_ALL=C.UTF-8"), printed);
+            assertEquals("answered", ping(server, secret + " LC_ALL=C.UTF-8"));
+            assertEquals("answered", ping(server, "TICKETING_SECRET_FILE='" + file + "'"));
+            ClientBuilder wrong = builder(Map.of("TICKETING_SECRET", "ü")).url(server.url());
+            assertFalse(fails(Kind.AUTH, wrong::build).getMessage().contains("locale"));
+        }
+    }
+
+    private static String ping(TestServer server, String variables) throws Exception {
+        List<String> shell = List.of("sh", "-c", "exec env -i " + variables + " \"$@\"", "sh");
+        return Programs.runUnder(shell, "ping", server.url());
+    }
+
     /** Returns a named pipe that gives this text to its first reader, and blocks any other. */
     static Path pipe(Path folder, String text) throws Exception {
         Path pipe = folder.resolve("pipe");

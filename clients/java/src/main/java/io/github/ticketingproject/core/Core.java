@@ -233,7 +233,7 @@ public final class Core {
             } else if (due == scout) {
                 scout.tryNext(nowNs);
             } else {
-                ending.finishClose(nowNs);
+                ending.tickClose(nowNs);
             }
         }
     }
@@ -348,6 +348,7 @@ public final class Core {
                         : Level.DEBUG,
                 failure.text());
         roundFailure = failure;
+        ending.roundFailed();
         if (isAuth) {
             ending.refused(failure, nowNs);
             boolean undo = requests.hasSomethingToUndo(nowNs);

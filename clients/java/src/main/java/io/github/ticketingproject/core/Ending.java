@@ -19,11 +19,17 @@ import java.util.TreeMap;
 final class Ending extends Alarm {
     private static final Failure CLOSED = new Failure(Kind.CLOSED, "the client is closed");
     private static final long CLOSE_TIMEOUT_NS = CLIENT_CLOSE_TIMEOUT_MS * NS_PER_MS;
+    private static final long CLOSE_TOTAL_NS = 5 * CLOSE_TIMEOUT_NS;
+
+    /** A close waits in short ticks, because only a late timer shows a stall. */
+    private static final long CLOSE_TICK_NS = 50 * NS_PER_MS;
 
     private final Core core;
     private List<Call> closing = new ArrayList<>();
     private boolean isClosing;
     private long closeCalledNs;
+    private long closeEndNs;
+    private int closeFailedRounds;
     private Failure closedBecause;
 
     Ending(Core core) {
@@ -113,10 +119,34 @@ final class Ending extends Alarm {
         }
     }
 
-    /** Prolongs a close, unless stalls have already doubled its time. */
+    /**
+     * Prolongs a close until stalls have doubled its time, and then up to its total unless a round
+     * has failed. The first round doesn't count, because it may have begun before the close.
+     */
     void stalled(long lostNs) {
-        if (dueNs < closeCalledNs + 2 * CLOSE_TIMEOUT_NS) {
-            core.deadlines.postpone(this, lostNs);
+        if (!isClosing) {
+            return;
+        }
+        long limitNs = closeCalledNs + CLOSE_TOTAL_NS;
+        if (closeEndNs < closeCalledNs + 2 * CLOSE_TIMEOUT_NS) {
+            closeEndNs += lostNs;
+        } else if (closeFailedRounds < 2 && closeEndNs < limitNs) {
+            closeEndNs = Math.min(closeEndNs + lostNs, limitNs);
+        }
+    }
+
+    void roundFailed() {
+        if (isClosing) {
+            closeFailedRounds++;
+        }
+    }
+
+    /** Ends a close whose time is up, or sets its next tick. */
+    void tickClose(long nowNs) {
+        if (nowNs >= closeEndNs) {
+            finishClose(nowNs);
+        } else {
+            core.deadlines.set(this, Math.min(nowNs + CLOSE_TICK_NS, closeEndNs));
         }
     }
 
@@ -136,6 +166,11 @@ final class Ending extends Alarm {
      * cause, if known.
      */
     private Failure noReply() {
+        long boundMs = core.settings.replyTimeoutNs() / NS_PER_MS;
+        return unanswered(Kind.CONNECTION, "no answer within " + boundMs + " ms");
+    }
+
+    private Failure unanswered(Kind kind, String text) {
         String why = "no server could be reached";
         Throwable cause = null;
         if (core.link.isReady()) {
@@ -144,9 +179,7 @@ final class Ending extends Alarm {
             why = core.roundFailure().text();
             cause = core.roundFailure().cause();
         }
-        long boundMs = core.settings.replyTimeoutNs() / NS_PER_MS;
-        String text = "no answer within " + boundMs + " ms (" + why + ")";
-        return new Failure(Kind.CONNECTION, text, null, cause);
+        return new Failure(kind, text + " (" + why + ")", null, cause);
     }
 
     /**
@@ -161,7 +194,8 @@ final class Ending extends Alarm {
         if (nowNs < core.stalls.prolong(request, request.boundNs + overrunNs)) {
             return false;
         }
-        giveUp(request, waitTimeout(request, nowNs), nowNs);
+        String text = waitTimeout(request, nowNs).text() + ": no server answered";
+        giveUp(request, unanswered(Kind.TIMEOUT, text), nowNs);
         return true;
     }
 
@@ -171,10 +205,7 @@ final class Ending extends Alarm {
         core.event(() -> new Event.TimedOut(Tickets.texts(request.shownKeys), waited));
         String keys = Arguments.quoted(request.shownKeys);
         String text = "the wait for " + keys + " ended after " + request.waitMs + " ms";
-        Failure why = core.roundFailure();
-        return why == null
-                ? new Failure(Kind.TIMEOUT, text)
-                : new Failure(Kind.TIMEOUT, text + " (" + why.text() + ")", null, why.cause());
+        return new Failure(Kind.TIMEOUT, text);
     }
 
     /**
@@ -235,7 +266,8 @@ final class Ending extends Alarm {
         writeOff(nowNs);
         core.hurry(nowNs);
         closeCalledNs = nowNs;
-        core.deadlines.set(this, nowNs + CLOSE_TIMEOUT_NS);
+        closeEndNs = nowNs + CLOSE_TIMEOUT_NS;
+        tickClose(nowNs);
         finishCloseIfAnswered(nowNs);
     }
 
@@ -274,7 +306,7 @@ final class Ending extends Alarm {
         }
     }
 
-    void finishClose(long nowNs) {
+    private void finishClose(long nowNs) {
         finish(CLOSED, LostReason.CLOSED, nowNs);
     }
 

@@ -90,6 +90,11 @@ final class Handshake {
         String text = Replies.said(error);
         if (error.code() == ERROR_AUTH_FAILED && secret.length > 0) {
             text += " (the secret came from " + core.settings.secretSource() + ")";
+            // Java puts U+FFFD, here in UTF-8, in place of each byte that it can't decode.
+            if (new String(secret, StandardCharsets.ISO_8859_1).contains("\u00ef\u00bf\u00bd")) {
+                text += "; Java couldn't decode the secret in this locale: ";
+                text += "set LC_ALL=C.UTF-8, or use TICKETING_SECRET_FILE instead";
+            }
         } else if (error.code() == ERROR_AUTH_FAILED) {
             text += " (no secret is set: use ";
             text += "the option secret(), TICKETING_SECRET or TICKETING_SECRET_FILE)";

@@ -4,7 +4,9 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.ticketingproject.Key;
 import io.github.ticketingproject.LostReason;
+import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.core.Rig.Outcome;
 import java.util.ArrayList;
 import java.util.List;
@@ -230,5 +232,28 @@ class CoreTest {
         }
         assertEquals(32, balanced.attempts().size());
         assertTrue(balanced.opened.failure.text().contains("10.0.0.9:1: no greeting"));
+    }
+
+    /** REQ-ERROR-OUTAGE */
+    @Test
+    void aTimeoutSaysWhetherAServerAnswered() {
+        for (String state : List.of("held", "frozen", "dead")) {
+            Rig own = new Rig();
+            Outcome call = new Outcome();
+            Terms terms = Terms.NONE.withWaitMs(1_000L);
+            Request request = own.core.acquire(List.of(Key.of("k")), terms, call, own.nowNs);
+            own.sent();
+            if (state.equals("held")) {
+                own.reply('T', request.id);
+            }
+            for (int i = 0; i < 3 && state.equals("dead"); i++) {
+                own.loseConnection();
+                own.pass(200);
+            }
+            own.pass(5_000);
+            String text = call.failure.text();
+            assertEquals(Kind.TIMEOUT, call.failure.kind());
+            assertEquals(!state.equals("held"), text.contains("no server answered"), text);
+        }
     }
 }

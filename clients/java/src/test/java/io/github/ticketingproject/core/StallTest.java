@@ -25,7 +25,9 @@ class StallTest {
     private void stall(long ms) {
         long armedNs = Math.min(rig.core.nextNs(), rig.nowNs + 1_000 * MS);
         rig.nowNs += ms * MS;
-        rig.core.stalled(rig.nowNs - armedNs, rig.nowNs);
+        if (rig.nowNs > armedNs) {
+            rig.core.stalled(rig.nowNs - armedNs, rig.nowNs);
+        }
         rig.pass(0);
     }
 
@@ -126,14 +128,29 @@ class StallTest {
 
     /** REQ-SHUT-BOUND */
     @Test
-    void closeEndsInAProgramThatStallsAgainAndAgain() {
+    void closeHasFiveSecondsInAProgramThatStallsAgainAndAgain() {
         rig.held(null);
         rig.loseConnection();
         rig.core.close(outcome, rig.nowNs);
-        for (int i = 0; i < 3; i++) {
-            rig.nowNs += 1_000 * MS;
-            rig.core.stalled(990 * MS, rig.nowNs);
-            rig.pass(0);
+        for (int i = 0; i < 10; i++) {
+            assertFalse(outcome.isSettled);
+            stall(500);
+        }
+        assertTrue(outcome.isSettled);
+    }
+
+    /** REQ-SHUT-BOUND */
+    @Test
+    void closeEndsSoonerAfterAFailedRound() {
+        rig.held(null);
+        rig.loseConnection();
+        rig.core.close(outcome, rig.nowNs);
+        for (int i = 0; i < 2; i++) {
+            rig.loseConnection();
+            rig.pass(200);
+        }
+        for (int i = 0; i < 4; i++) {
+            stall(500);
         }
         assertTrue(outcome.isSettled);
     }

@@ -162,7 +162,10 @@ public class CoroutineClient(
             .getOrNull()
             ?.let(::CoroutineTicket)
 
-    /** Like [acquire], but returns null if the key is not granted within [waitTimeout]. */
+    /**
+     * Like [acquire], but returns null if the key is not granted within [waitTimeout], even if no
+     * server answered. A [tryAcquire] afterwards tells an outage from a held key.
+     */
     public suspend fun acquireOrNull(
         key: String,
         waitTimeout: Duration,
