@@ -33,7 +33,7 @@ from ticketing_server.protocol.formats_gen import IDENTITY_FILE
 from ticketing_server.reloader import Reloader
 from ticketing_server.reloading import watch
 from ticketing_server.settings.addresses import Address
-from ticketing_server.settings.permissions import directory_obstacle, directory_problem
+from ticketing_server.settings.permissions import directory_obstacle, directory_problem, inode_hint
 from ticketing_server.settings.table import Settings
 from ticketing_server.settings.tls import TlsReloader
 from ticketing_server.storage.directory import UnusableDirectory
@@ -253,7 +253,7 @@ class Service:
         except OSError as error:
             if cause := directory_problem(path, error):
                 raise UnusableDirectory(f"data directory {path} can't be used: {cause}") from error
-            reason = error.strerror or str(error)
+            reason = (error.strerror or str(error)) + inode_hint(path, error)
             raise DiskError(f"data directory {path} can't be read or written: {reason}") from error
 
     def _start_relays(self, driver: ClusterDriver) -> None:

@@ -12,3 +12,6 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 # Turn off gRPC's fork handlers. When uvloop starts the snapshot subprocess, these handlers
 # sometimes cause it to crash.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+
+GRPC_THREADS = min(max(os.cpu_count() or 1, 4), 16) + 3
+"""gRPC starts a pool and three more threads, and crashes or hangs if the system refuses one."""

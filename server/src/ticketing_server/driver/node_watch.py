@@ -15,6 +15,7 @@ from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.network_watch import Log, NetworkWatch, too_far
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.raft.state import LEADER
+from ticketing_server.settings.permissions import inode_hint
 from ticketing_server.storage.directory import START_EMPTY
 from ticketing_server.storage.store import is_full as is_disk_full
 from ticketing_server.table.deadlines import MS
@@ -183,6 +184,8 @@ class NodeWatch:
         if error is not None and not is_disk_full(error):
             cause = f"no log file can be created ({explain(error)})"
             text = f"no log file can be created in {self._path}: {explain(error)}"
+        elif error is not None:
+            text += inode_hint(self._path, error)
         if not is_full:
             text = "the log can grow again"
             if self._node.serving.full_cause == DISK_FULL:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
 from concurrent.futures import Future
-from threading import Thread
+from threading import Event, Thread
 from typing import TypeVar
 
 NO_THREAD = (
@@ -24,6 +25,19 @@ def try_start(name: str, work: Callable[[], object], *, daemon: bool = True) -> 
     except RuntimeError:
         return None
     return thread
+
+
+def has_room_for(count: int) -> bool:
+    """Return whether this many more threads can run at once."""
+    done = Event()
+    started = [thread for _ in range(count) if (thread := try_start("trial", done.wait))]
+    done.set()
+    for thread in started:
+        thread.join()
+        # Linux counts a thread for a moment after Python has seen it end.
+        while os.path.exists(f"/proc/self/task/{thread.native_id}"):
+            os.sched_yield()
+    return len(started) == count
 
 
 def try_in_thread(name: str, work: Callable[[], _Result]) -> asyncio.Future[_Result] | None:

@@ -38,6 +38,8 @@ def directory_obstacle(path: Path) -> str:
     """Return what keeps a server from using or creating a data directory, or nothing."""
     if (closed := _closed_parent(path)) is not None:
         return _denied(closed, "give that user access to it")
+    if problem := dangling_link(path):
+        return problem
     if not os.path.isdir(path):
         parent = Path(os.path.realpath(path)).parent
         if not os.path.isdir(parent) or os.access(parent, os.W_OK):
@@ -56,10 +58,32 @@ def directory_obstacle(path: Path) -> str:
 
 
 def directory_problem(path: Path, error: OSError) -> str:
-    """Return why a call in a data directory has failed, or nothing if access wasn't refused."""
+    """Return why a call in a data directory has failed, if refused access or a link is why."""
     if error.errno not in _NOT_ALLOWED:
-        return ""
+        return dangling_link(path)
     return directory_obstacle(path) or f"{error.strerror} for the user {_user(os.geteuid())}"
+
+
+def dangling_link(path: Path) -> str:
+    """Return the message for a path that leads through a link without a target, or nothing."""
+    for link in (path, *path.parents):
+        with suppress(OSError):
+            if link.is_symlink() and not link.exists():
+                return (
+                    f"{link} is a link to {link.readlink()}, which doesn't exist; mount its disk,"
+                    " or correct the link"
+                )
+    return ""
+
+
+def inode_hint(path: Path, error: OSError) -> str:
+    """Return the words to add to "no space", if the disk has no room for another name."""
+    for up in (path, *path.parents) if error.errno == errno.ENOSPC else ():
+        with suppress(OSError):
+            disk = os.statvfs(up)
+            is_out = disk.f_files and not disk.f_favail
+            return ": the disk has no free inodes (see df -i)" if is_out else ""
+    return ""
 
 
 def _needs(folder: Path) -> list[tuple[Path, int]]:

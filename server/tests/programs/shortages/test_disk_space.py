@@ -88,6 +88,21 @@ def test_a_start_without_space_for_the_directory_may_be_tried_again(
         words = [*disk.prefix, *program, "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/disk/data"]
         ended = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
     assert (ended.returncode, "No space left" in ended.stderr) == (5, True), ended.stderr
+    assert "no free inodes" in ended.stderr
+
+
+def test_a_log_that_cannot_grow_for_lack_of_inodes_says_so(
+    program: list[str], tmp_path: Path
+) -> None:
+    with (
+        small_disk(tmp_path / "disk", 200, files=20) as disk,
+        durable(tmp_path / "disk/data", [*disk.prefix, *program]) as server,
+    ):
+        with suppress(OSError):
+            for number in range(20):
+                (disk.inside / str(number)).touch()
+        fill_log(server, lambda: NO_SPACE in server.log)
+        assert "no free inodes" in server.logged(NO_SPACE)
 
 
 def test_a_server_recovers_from_a_disk_that_its_log_has_filled(

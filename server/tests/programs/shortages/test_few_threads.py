@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import ExitStack, closing, suppress
 from itertools import count
 from pathlib import Path
@@ -24,7 +25,7 @@ from tests.programs.flood import flooder
 from tests.programs.hand_made_peer import Beside
 from tests.programs.marks import only_python, only_ticketingd
 from tests.programs.refusals import THREADS, injected, logs, strace
-from tests.programs.servers import Cluster, Server
+from tests.programs.servers import ADMIN, Cluster, Server
 
 pytestmark = pytest.mark.slow
 
@@ -123,3 +124,18 @@ def test_a_start_without_threads_can_be_repeated(program: list[str], tmp_path: P
             assert ": no thread can be started: " in server.log
             assert "bug" not in server.log
     assert first > 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a user without other processes")
+def test_an_admin_port_without_threads_exits_with_6(program: list[str]) -> None:
+    access = ("--inh-caps=+dac_override", "--ambient-caps=+dac_override")
+    user = ["setpriv", f"--reuid={100_000 + os.getpid()}", *access]
+    for limit in count(1):
+        limited = [*user, "prlimit", f"--nproc={limit}", *program]
+        with closing(Server(program=limited, **ADMIN)) as server:
+            with suppress(ServerBroken):
+                server.start()
+                assert server.terminate() == 0
+                break
+            assert (server.wait(), ": no thread can be started: " in server.log) == (6, True)
+    assert limit > 1

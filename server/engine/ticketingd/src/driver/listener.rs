@@ -1,7 +1,7 @@
 //! Listening sockets.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 
 use mio::event::Source;
 use mio::net::TcpListener;
@@ -78,7 +78,7 @@ impl Listener {
     fn bind(address: &Address, is_private: bool) -> io::Result<Vec<Listener>> {
         match address {
             Address::Tcp(host, port) => {
-                let mut resolved: Vec<_> = (host.as_str(), *port).to_socket_addrs()?.collect();
+                let mut resolved = super::system::look_up((host.as_str(), *port))?;
                 resolved.sort();
                 resolved.dedup();
                 // A hosts file may list `::1` although IPv6 is turned off.

@@ -18,6 +18,7 @@ use ticketing_table::table::MS;
 use super::network_watch::{too_far, Findings, NetworkWatch};
 use super::peers::Peers;
 use super::socket::Socket;
+use crate::settings::permissions::inode_hint;
 
 type Node = ClusterNode<Socket>;
 
@@ -204,7 +205,9 @@ impl NodeWatch {
         self.short_until_ns = shortage.map_or(now, |_| u64::MAX);
         let (mut cause, mut level) = (DISK_FULL.into(), Level::Error);
         let text = match shortage {
-            Some(error) if is_full(error) => "there is no disk space left for the log".into(),
+            Some(error) if is_full(error) => {
+                format!("there is no disk space left for the log{}", inode_hint(self.path.as_ref(), error))
+            }
             Some(error) => {
                 cause = format!("no log file can be created ({})", explain(error));
                 format!("no log file can be created in {}: {}", self.path, explain(error))

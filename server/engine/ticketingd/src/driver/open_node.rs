@@ -24,7 +24,7 @@ use super::system::{clock_ns, random, unix_ms};
 use crate::failure::Failure;
 use crate::settings::as_written::{for_shell, program};
 use crate::settings::cluster::ClusterSettings;
-use crate::settings::permissions::{directory_obstacle, directory_problem};
+use crate::settings::permissions::{directory_obstacle, directory_problem, inode_hint};
 use crate::settings::Settings;
 
 pub struct OpenedNode {
@@ -43,7 +43,8 @@ pub fn lock(path: &Path) -> Result<disk::Locked, OpenError> {
     disk::lock(path, false)
 }
 
-fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
+/// Lock a directory, and keep all changes to it in memory.
+pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
     Ok(Arc::new(UntouchedDirectory::new(disk::lock(path, true)?.directory)?))
 }
 
@@ -185,6 +186,9 @@ pub fn failure(path: &Path, error: OpenError) -> Failure {
     let start = format!("data directory {} can't be", path.display());
     match problem {
         Some(problem) => Failure::caused_by(error, Failure::DataDir, format!("{start} used: {problem}")),
-        None => Failure::caused_by(error, Failure::Disk, format!("{start} read or written: {}", explain(error))),
+        None => {
+            let text = format!("{start} read or written: {}{}", explain(error), inode_hint(path, error));
+            Failure::caused_by(error, Failure::Disk, text)
+        }
     }
 }

@@ -1,6 +1,10 @@
 //! What differs between operating systems: clocks, limits, process metrics and systemd.
 
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+
 use ring::rand::{SecureRandom, SystemRandom};
+use ticketing_node::explain;
 
 pub use self::platform::*;
 
@@ -33,6 +37,20 @@ pub fn use_built_in_resolver() {
         }
         __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
     }
+}
+
+/// Look up the addresses of a host. This may block for many seconds.
+pub fn look_up(place: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>> {
+    let limit = match cfg!(all(target_os = "linux", target_feature = "crt-static")) {
+        true => " (this static program asks only /etc/hosts and DNS, and ignores /etc/nsswitch.conf)",
+        false => "",
+    };
+    place.to_socket_addrs().map(Vec::from_iter).map_err(|error| {
+        match explain(&error).strip_prefix("failed to lookup address information: ") {
+            Some(cause) => io::Error::new(error.kind(), format!("{cause}{limit}")),
+            None => error,
+        }
+    })
 }
 
 #[cfg(unix)]

@@ -8,7 +8,7 @@ use ticketing_node::explain;
 #[cfg(unix)]
 pub use self::unix::{directory_obstacle, is_public};
 #[cfg(unix)]
-use self::unix::{for_this_user, who_may_read};
+use self::unix::{for_this_user, lacks_inodes, who_may_read};
 
 /// Return why a file can't be read, as the words that follow its name.
 pub fn unreadable(path: &Path, error: &io::Error) -> String {
@@ -16,10 +16,32 @@ pub fn unreadable(path: &Path, error: &io::Error) -> String {
     format!("can't be read: {}{more}", explain(error))
 }
 
-/// Return why a call in a data directory has failed, if access was refused.
+/// Return why a call in a data directory has failed, if access was refused or a link leads nowhere.
 pub fn directory_problem(path: &Path, error: &io::Error) -> Option<String> {
     matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
         .then(|| directory_obstacle(path).unwrap_or_else(|| explain(error) + &for_this_user()))
+        .or_else(|| dangling_link(path))
+}
+
+/// Return the message for a path that leads through a link without a target.
+pub fn dangling_link(path: &Path) -> Option<String> {
+    // A slash at the end would make the system follow the link.
+    let mut missing = path.components().as_path().ancestors().filter(|up| matches!(up.try_exists(), Ok(false)));
+    let (link, target) = missing.find_map(|up| Some((up.display(), up.read_link().ok()?)))?;
+    Some(format!("{link} is a link to {}, which doesn't exist; mount its disk, or correct the link", target.display()))
+}
+
+/// Return the words to add to an error that says "no space", if the disk at `path` has no room for another name.
+pub fn inode_hint(path: &Path, error: &io::Error) -> &'static str {
+    match error.kind() == ErrorKind::StorageFull && lacks_inodes(path) {
+        true => ": the disk has no free inodes (see df -i)",
+        false => "",
+    }
+}
+
+#[cfg(not(unix))]
+fn lacks_inodes(_: &Path) -> bool {
+    false
 }
 
 #[cfg(not(unix))]
@@ -62,6 +84,11 @@ mod unix {
         path.metadata().is_ok_and(|found| found.mode() & 0o007 != 0)
     }
 
+    pub fn lacks_inodes(path: &Path) -> bool {
+        let disk = Path::new(".").join(path).ancestors().find_map(|up| statvfs(up).ok());
+        disk.is_some_and(|it| it.f_files > 0 && it.f_favail == 0)
+    }
+
     pub fn who_may_read(path: &Path) -> String {
         match closed_parent(path, LINKS_MAX) {
             Some(up) => format!("{}; {GIVE_ACCESS}", for_user(&format!("the directory {}", up.display()), &up)),
@@ -74,6 +101,9 @@ mod unix {
     pub fn directory_obstacle(path: &Path) -> Option<String> {
         if let Some(closed) = closed_parent(path, LINKS_MAX) {
             return Some(denied(&closed, GIVE_ACCESS));
+        }
+        if let Some(problem) = super::dangling_link(path) {
+            return Some(problem);
         }
         if !path.is_dir() {
             let parent = std::path::absolute(path).ok()?.parent()?.canonicalize().ok()?;

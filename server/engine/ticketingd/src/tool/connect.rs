@@ -4,7 +4,7 @@
 //! ever repeated. Proxy variables are ignored.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use super::target::{Target, Tls};
 use super::text::one_line;
 use crate::admin::messages_gen::{Method, StatusResponse, METHODS};
 use crate::admin::response::{envelope, STREAM, UNARY};
+use crate::driver::system::look_up;
 use crate::settings::tls;
 use crate::settings::values::Address;
 
@@ -91,15 +92,12 @@ fn endpoints(target: &Target) -> Result<Vec<SockAddr>, Fault> {
     };
     // A look-up has no timeout, and can't be cancelled.
     let (send, found) = std::sync::mpsc::channel();
-    std::thread::Builder::new().spawn(move || send.send(place.to_socket_addrs())).map_err(Fault::CantConnect)?;
+    std::thread::Builder::new().spawn(move || send.send(look_up(place))).map_err(Fault::CantConnect)?;
     let found = found.recv_timeout(target.timeout).map_err(|_| Fault::Io(ErrorKind::TimedOut.into()))?;
-    let found = found.map_err(|error| {
-        let cause = explain(&error).replace("failed to lookup address information: ", "");
-        Fault::CantConnect(io::Error::new(ErrorKind::InvalidInput, cause))
-    })?;
+    let found = found.map_err(|error| Fault::CantConnect(io::Error::new(ErrorKind::InvalidInput, explain(&error))))?;
     // Even `localhost` could lead to another machine.
     let must_be_local = target.secret.is_some() && target.tls.is_none();
-    Ok(found.filter(|it| !must_be_local || it.ip().is_loopback()).map(SockAddr::from).collect())
+    Ok(found.into_iter().filter(|it| !must_be_local || it.ip().is_loopback()).map(SockAddr::from).collect())
 }
 
 fn post(

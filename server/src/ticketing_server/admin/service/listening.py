@@ -21,12 +21,14 @@ from google.protobuf.message_factory import GetMessageClass
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
+from ticketing_server.admin import GRPC_THREADS
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.guard import OPEN_METHOD, Guard
 from ticketing_server.admin.service.actions import Refusal
 from ticketing_server.admin.service.host import Host
 from ticketing_server.admin.service.rpcs import AdminService
 from ticketing_server.driver.clients.sockets import BindError, bind_all, is_abandoned
+from ticketing_server.driver.threads import REFUSED, has_room_for
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.settings.table import Settings, TlsFiles
@@ -73,6 +75,8 @@ class AdminServer:
 
     async def start(self) -> None:
         """Listen on all addresses. Raise BindError if one can't be bound."""
+        if not has_room_for(GRPC_THREADS):
+            raise RuntimeError(REFUSED)
         gate = _Gate(self._guard, self._host)
         # Don't limit the number of concurrent calls, because unauthenticated callers could then
         # crowd out legitimate ones. Unauthenticated calls are rejected immediately anyway.

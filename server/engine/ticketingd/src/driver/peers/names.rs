@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use mio::Waker;
 use ticketing_node::{explain, SECOND};
 
+use crate::driver::system::look_up;
 use crate::driver::threads::{Task, Worker};
 
 /// How long a new look-up may delay dialling, if an earlier answer is known.
@@ -93,9 +94,9 @@ impl PeerName {
 }
 
 fn resolve(name: (String, u16)) -> Answer {
-    let cause = |error| explain(&error).trim_start_matches("failed to lookup address information: ").to_owned();
     let mut seen = BTreeSet::new();
-    let found = Vec::from_iter(name.to_socket_addrs().map_err(cause)?.filter(|&address| seen.insert(address)));
+    let mut found = look_up(name).map_err(|error| explain(&error))?;
+    found.retain(|&address| seen.insert(address));
     (!found.is_empty()).then_some(found).ok_or_else(|| "the name has no address".into())
 }
 
