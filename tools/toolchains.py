@@ -169,6 +169,7 @@ MACHINE_TOOLS = (
     Tool("mmdebstrap", "their Debian", "mmdebstrap", ("mmdebstrap", "debian-archive-keyring")),
     Tool("OpenSSH", "commands on them", "ssh", ("openssh-client",)),
     Tool("buildah", "the images", "buildah", ("buildah",)),
+    Tool("lintian", "the package", "lintian", ("lintian",)),
 )
 """Only `./nox -s machines` needs these, so CI doesn't install them."""
 

@@ -69,8 +69,8 @@ QUICKSTARTS = "tools/tests/test_quickstarts.py"
 CLIENTS = frozenset(load_languages())
 ENGINE_MANIFEST = "--manifest-path=server/engine/Cargo.toml"
 DAEMON = "server/engine/target/checked/ticketingd"
-PACKAGE_TESTS = "deploy/tests/test_package.py"
-PACKAGE_SCRIPTS = ("build", "install", "postinst", "prerm", "postrm", "backup")
+PACKAGE_TESTS = ("deploy/tests/test_package.py", "deploy/tests/test_package_backup.py")
+PACKAGE_SCRIPTS = ("build", "notices", "install", "postinst", "prerm", "postrm", "backup")
 RUNBOOKS = "docs/tests/test_runbooks_*.py"
 INSTALLS = (
     "deploy/tests/test_form_new_home.py",
@@ -295,7 +295,7 @@ class Levels:
         # These tests mostly wait for a process, so they take more workers.
         words = (f"-n{SLOTS}", PROGRAMS, "-m", "not slow")
         yield self._pytest("programs/quick", *words)
-        yield _after_daemon(Part("deploy/package", [pytest(PACKAGE_TESTS)], has_tests=True))
+        yield _after_daemon(Part("deploy/package", [pytest(*PACKAGE_TESTS)], has_tests=True))
         part = replace(harness("conformance/compiled", "--suite=server"), builds=frozenset())
         yield replace(part, environment=self.table, slots=1, missing=self._lacks_table())
         part = harness("conformance/ticketingd", f"--daemon={DAEMON}", "--suite=server")
@@ -319,7 +319,8 @@ class Levels:
         yield from self._packages_tests("slow", "slow")
         yield self._pytest("slow/conformance", "conformance/tests")
         no_installs = [f"--deselect={test}" for test in INSTALLS]
-        yield self._pytest("slow/deploy", "deploy/tests", f"--ignore={PACKAGE_TESTS}", *no_installs)
+        no_package = [f"--ignore={file}" for file in PACKAGE_TESTS]
+        yield self._pytest("slow/deploy", "deploy/tests", *no_package, *no_installs)
         yield self._pytest("slow/docs", "docs/tests", f"--ignore-glob={RUNBOOKS}", *no_installs)
         for name in sorted(CLIENTS):
             command = pytest(f"{QUICKSTARTS}::test_the_quickstart_of_a_language[{name}]")
