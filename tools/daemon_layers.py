@@ -10,7 +10,7 @@ SOURCES = Path(__file__).parents[1] / "server/engine/ticketingd/src"
 # From the top down. The modules of one layer may not use each other.
 LAYERS = (
     "cli",
-    "banner certificates tool",
+    "banner certificates environment tool",
     "driver",
     "http",
     "console",

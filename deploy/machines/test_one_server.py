@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
-from pathlib import Path
 
 from manual import (
     MAIN_PID,
@@ -35,22 +35,20 @@ def states(machine: Machine, *units: str) -> list[str]:
     ).split()
 
 
-def later_package(folder: Path) -> Path:
-    """Return the package with a higher version."""
-    (package,) = programs.packages().glob("*_amd64.deb")
-    script = """
-        dpkg-deb --raw-extract "$0" files
-        sed -i '/^Version:/s/$/+later/' files/DEBIAN/control
-        dpkg-deb -Znone --build files later.deb
-    """
-    subprocess.run(["sh", "-ec", script, package], cwd=folder, check=True)
-    return folder / "later.deb"
+def test_the_package_has_notices_and_lintian_finds_no_error() -> None:
+    (package,), (archive,) = (programs.packages().glob(it) for it in ("*.deb", "*.tar.gz"))
+    subprocess.run(["lintian", "--fail-on=error", package], check=True)
+    for listing in (["dpkg-deb", "--contents", package], ["tar", "-tf", archive]):
+        names = subprocess.check_output(listing, text=True)
+        for linked in ("ring-", "rustls-", "rust-std", "(glibc|musl)"):
+            assert re.search(rf"/notices/{linked}[\d.]*/\w", names), linked
 
 
-def test_the_package_never_starts_or_restarts_a_server_and_keeps_its_files(
-    machine: Machine, office: Office, tmp_path: Path
+def test_an_upgrade_never_starts_or_restarts_a_server_and_keeps_its_files(
+    machine: Machine, office: Office
 ) -> None:
-    install_package(machine)
+    machine.put({"released.deb": programs.released_package()})
+    machine.run("dpkg --install released.deb")
     assert states(machine) == ["disabled", "disabled", "inactive", "inactive"]
     machine.run(prepare_server(machine))
     first_lock(office, CHECK)
@@ -61,11 +59,19 @@ def test_the_package_never_starts_or_restarts_a_server_and_keeps_its_files(
     pid, files = machine.run(MAIN_PID), machine.run(kept)
 
     # In this mode, needrestart restarts every service whose program was replaced.
-    machine.put({"later.deb": later_package(tmp_path)})
-    printed = machine.run("NEEDRESTART_MODE=a apt-get install --yes ./later.deb")
+    copy_package(machine)
+    printed = machine.run("NEEDRESTART_MODE=a apt-get install --yes --reinstall ./ticketingd_*.deb")
+    assert ", line " not in printed
     assert "systemctl restart ticketing.service" in printed.partition("being deferred")[2]
     assert machine.run(MAIN_PID) == pid
     assert states(machine) == ["enabled", "enabled", "active", "active"]
+    # The new unit and the new script meet the released server first.
+    for step in ("reload", "restart"):
+        machine.run(f"systemctl {step} ticketing; systemctl start ticketing-backup")
+        client.expect_held("held")
+    oldest = f"$(ls {BACKUPS}/* | head -n 1)"
+    restore = f"ticketingd admin restore --snapshot {oldest} --data-dir trial"
+    assert "restored: 1 tickets" in machine.run(restore)
 
     machine.run("dpkg --purge ticketingd; test ! -e /usr/bin/ticketingd")
     assert states(machine)[2:] == ["inactive", "inactive"]
@@ -108,7 +114,12 @@ def test_the_archive_has_the_same_unit_and_steps_and_a_lost_disk_spares_the_back
     # The static program must not load the machine's name services, which are for another glibc.
     machine.run("getent hosts made-up.localhost")
     said = machine.run("ticketingd admin status --address made-up.localhost:1", code=3)
-    assert "refused" not in said
+    assert "ignores /etc/nsswitch.conf" in said
+
+    edit(machine, admin_listen="127.0.0.1:5229,unix:/run/ticketing/admin")
+    machine.run(f"sed -i '/^TICKETING_TLS_/{{p;s/_TLS/_ADMIN_TLS/}}' {SETTINGS}")
+    machine.run("systemctl restart ticketing")
+    assert back_up() - after
 
 
 def test_a_server_from_the_earlier_manual_moves_to_the_package(

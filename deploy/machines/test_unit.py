@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from itertools import islice
+from pathlib import Path
 
 import pytest
 from manual import MAIN_PID, SETTINGS, Client, blocks, edit, install_package, prepare_server
 
+from deploy.tests.settings_file import PACKAGE, slips
 from tools.machines.machine import Machine, eventually
 from tools.machines.network import Office
 
@@ -58,7 +61,8 @@ def test_the_journal_knows_warnings_and_errors(machine: Machine, start: str) -> 
 def test_a_reload_fails_if_the_new_key_is_refused(
     machine: Machine, office: Office, start: str
 ) -> None:
-    machine.run(start)
+    # A minimal Debian has no procps.
+    machine.run(f"{start}rm /bin/kill")
     pid = machine.run(MAIN_PID)
     renew, present = blocks("tls.md#renewing-the-certificate")
     machine.run(f"{renew}install -m 640 -g ticketing certs/server.key /etc/ticketing")
@@ -83,10 +87,41 @@ def test_a_line_that_systemd_would_drop_keeps_the_server_from_starting(
         save = f"systemctl stop ticketing; cat > {SETTINGS}; systemctl start ticketing"
         machine.run(save, code, text.encode())
 
-    for before in ("\ufeff", "export "):
-        restart_with(f"{before}{line}\n{others}", code=1)
-        assert machine.run(MAIN_PID) == "0"
+    machine.run(f"chmod 600 {SETTINGS}")
+    for slip in (f"\ufeff{line}", line.replace("=", ": "), line.replace("_DIR", "-DIR")):
+        restart_with(f"{slip}\n{others}", code=1)
+        machine.run("systemctl is-failed ticketing")
     assert "byte order mark" in journal(machine, "-p err")
+    assert "line 1: TICKETING_DATA_DIR is not set" in install_package(machine)
+    drop_in = "/etc/systemd/system/ticketing.service.d"
+    machine.run(
+        f"mkdir {drop_in}; cat > {drop_in}/data.conf; systemctl daemon-reload\n{start}"
+        f"rm -r {drop_in}; systemctl daemon-reload",
+        given=f"[Service]\nEnvironment={line}\n".encode(),
+    )
+    client.expect_held("held")
+    assert "line 1: TICKETING_DATA_DIR" in journal(machine, "-p warning..warning")
+    restart_with(f"#{line}\n{others}", code=0)
+    eventually(lambda: "runs in memory" in journal(machine, "-p warning"), "the server warns")
     quoted = line.replace("=", '="') + '"'
     restart_with(f"\ufeff# A comment\n{quoted}\n{others}".replace("\n", "\r\n"), code=0)
     client.expect_held("held")
+
+
+def test_ticketingd_reads_a_file_with_a_slip_as_systemd_does(
+    machine: Machine, tmp_path: Path
+) -> None:
+    install_package(machine)
+    for number, slip in enumerate(islice(slips((PACKAGE / "environment").read_text(), 1), 100)):
+        (tmp_path / str(number)).write_bytes(slip.text.encode())
+    machine.put({"slips": tmp_path})
+    compared = machine.run("""
+        by_systemd() { systemd-run --quiet --pipe --property "EnvironmentFile=$1" env -0; }
+        own=$(by_systemd /dev/null | cut -z -d = -f 1 | tr '\\0' '|')
+        for file in ~/slips/*; do
+            diff -a <(by_systemd $file | grep -zvE "^($own)=" | sort -z) \\
+                <(env -i ticketingd environment run $file /usr/bin/env -0 | sort -z)
+            echo same
+        done
+    """)
+    assert compared.split() == ["same"] * 100

@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 from pathlib import Path
 
 import pytest
 from containers import DEPLOY
+from settings_file import SettingsFile
+
+from tools import released
 
 UNITS = [DEPLOY / folder / "ticketing.service" for folder in ("package", "systemd")]
 LINE = "TICKETING_DATA_DIR=/var/lib/ticketing\n"
 
 
-def test_the_units_differ_only_in_their_program() -> None:
-    packaged, by_hand = (unit.read_text().partition("[Unit]")[2] for unit in UNITS)
+def test_the_units_differ_only_in_their_program_and_its_check_of_the_settings() -> None:
+    check = re.compile(r"(?m)^(#|ExecStartPre=|StandardInput=|Environment=\w+_ON_STDIN=).*\n")
+    packaged, by_hand = (check.sub("", unit.read_text()) for unit in UNITS)
     assert packaged == by_hand.replace("/usr/local/bin/ticketing-server", "/usr/bin/ticketingd")
+    assert set(re.findall(r"(?m)^Exec\w+=(\S+)", packaged)) == {"/bin/sh", "/usr/bin/ticketingd"}
+    assert "\nRuntimeDirectory=ticketing\n" in packaged
     assert "\nExecReload=/usr/bin/ticketingd --check-files\n" in packaged
     # A default directory would be empty on a machine whose own setting got lost.
     assert not re.search(r"(?m)^Environment=|--data-dir", packaged)
@@ -38,12 +45,108 @@ def test_the_units_differ_only_in_their_program() -> None:
     ],
     ids=lambda it: ascii(it)[:30],
 )
-def test_the_unit_refuses_a_line_that_systemd_would_drop(
+def test_the_python_servers_unit_refuses_a_line_that_systemd_would_drop(
     text: str, is_refused: bool, tmp_path: Path
 ) -> None:
     (tmp_path / "environment").write_text(text, "utf-8")
-    (check,) = re.findall(r"(?m)^ExecStartPre=\+(.*)", UNITS[0].read_text())
+    (check,) = re.findall(r"(?m)^ExecStartPre=\+(.*)", UNITS[1].read_text())
     command = check.replace("/etc/ticketing", ".")
     done = subprocess.run(command, shell=True, cwd=tmp_path, capture_output=True)
     assert (done.returncode, b"byte order mark" in done.stdout) == (2 * is_refused, is_refused)
     assert b"hunter2" not in done.stdout
+
+
+@pytest.fixture
+def file(daemon: Path, tmp_path: Path) -> SettingsFile:
+    return SettingsFile(daemon, tmp_path)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "TICKETING_DATA_DIR: hunter2",
+        "TICKETING_DATA-DIR=hunter2",
+        "TICKETING_DATADIR=hunter2",
+        "TICKETING_DATA_DIR/hunter2",
+        "ticketing_data_dir=hunter2",
+        "DATA_DIR=hunter2",
+        "--data-dir hunter2",
+        "export TICKETING_DATA_DIR=hunter2",
+        "Environment=TICKETING_DATA_DIR=hunter2",
+        "\ufeffTICKETING_DATA_DIR=hunter2",
+        "TICKETING_DATA_DIR=\nhunter2",
+        "TZ=UTC TICKETING_DATA_DIR=hunter2",
+    ],
+    ids=ascii,
+)
+def test_a_lost_data_directory_is_refused_unless_it_is_set_elsewhere(file, text) -> None:
+    file.write(f"# A comment\r\n\r\n{text}\n")
+    for code, done in (
+        (2, file.start()),
+        (0, file.start("--data-dir=data")),
+        (0, file.start(TICKETING_DATA_DIR="data")),
+        (2, file.ask("check")),
+        (2, file.ask("data-dir")),
+    ):
+        assert (done.returncode, "line 3: TICKETING_DATA_DIR " in done.stderr) == (code, True)
+        assert "hunter2" not in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "said"),
+    [
+        ("TICKETING_SECRET hunter2==", 2, "line 1: TICKETING_SECRET is not set"),
+        ("TICKETING_SECREThunter2==", 0, "line 1: the name is not a setting; did you mean"),
+        ('TICKETING_MAX_LEASE="1h\nTICKETING_SECRET=hunter2', 2, "line 2: TICKETING_SECRET is"),
+        ("TICKETING_MAX_LEASE=1h\\\nTICKETING_SECRET=hunter2", 2, "line 2: TICKETING_SECRET is"),
+        ("TICKETING_ACESS_FILE=hunter2", 2, "line 1: TICKETING_ACCESS_FILE is not set"),
+        ("TICKETING_TLS_CLIENT_CA hunter2", 2, "would admit callers"),
+        ("TICKETING_ADMIN_LISTEN=unix:/a\nTICKETING_ADMIN_SECRET:hunter2", 2, "would admit"),
+        ("TICKETING_ADMIN_SECRET:hunter2", 0, "line 1: TICKETING_ADMIN_SECRET is not set"),
+        ("TICKETING_SECRET_FILE: a\nTICKETING_SECRET=hunter2", 0, "line 1: TICKETING_SECRET_FILE"),
+        ("TICKETING_TLS_CERT=a\nTICKETING_TLS_KEY b", 2, "line 2: TICKETING_TLS_KEY is not set"),
+        ("export TICKETING_MAX_LEASE=1h", 0, "line 1: TICKETING_MAX_LEASE is not set"),
+        ("OLD_TICKETING_ACCESS_FILE=hunter2", 0, "did you mean TICKETING_ACCESS_FILE?"),
+        ("// TICKETING_ACCESS_FILE=hunter2", 0, "line 1: systemd ignores"),
+        ("hunter2", 0, "line 1: systemd ignores"),
+        ("BACKUP_KEPE=3", 0, "line 1: BACKUP_KEEP is not set"),
+        ("TICKETING_COLOUR=hunter2", 0, "line 1: TICKETING_COLOUR is not a setting"),
+        ("TICKETING_SECRET=hunter2\nTICKETING_SECRET=b", 0, "because line 2 sets it again"),
+        ('TICKETING_DATA_DIR="hunter2" # ours', 0, "becomes part of its value"),
+        ("# a \\\nTICKETING_DATA_DIR=hunter2", 0, "line 2: TICKETING_DATA_DIR is ignored before"),
+    ],
+)
+def test_a_slip_is_named_without_its_value(file, text, code, said) -> None:
+    file.write(text)
+    done = file.start()
+    assert (done.returncode, said in done.stderr) == (code, True), done.stderr
+    assert "hunter2" not in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+def test_a_file_as_people_save_it_has_no_findings(file, encoding, line_end) -> None:
+    for deploy in (DEPLOY, released.export("e37a5199") / "deploy"):
+        text = (deploy / "package/environment").read_text() + "; é\nTZ=UTC\nTICKETING_URL=a\n"
+        text = text.replace(LINE, ' TICKETING_DATA_DIR = "/srv/our \\$locks" \n')
+        file.path.write_bytes(text.replace("\n", line_end).encode(encoding))
+        assert (file.ask("check").returncode, file.ask("data-dir").stdout) == (
+            0,
+            "/srv/our $locks\n",
+        )
+
+
+def test_a_file_that_systemd_cannot_read_is_reported(file) -> None:
+    for encoding in ("utf-16", "latin-1"):
+        file.path.write_text("TICKETING_DATA_DIR=/é\n", encoding)
+        assert "save it as UTF-8" in file.ask("check").stderr
+
+
+def test_a_build_against_an_old_glibc_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "features.h").write_text("#define __GLIBC_MINOR__ 28\n")
+    (tmp_path / "cargo").symlink_to("/bin/false")
+    variables = {"CPATH": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    variables["TICKETINGD_TARGET"] = "x86_64-unknown-linux-gnu"
+    build = [DEPLOY / "package/build", tmp_path]
+    done = subprocess.run(build, env=os.environ | variables, capture_output=True, text=True)
+    assert (done.returncode, "(got 2.28)" in done.stderr, "musl" in done.stderr) == (2, True, True)

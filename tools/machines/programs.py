@@ -29,6 +29,13 @@ def packages() -> Path:
     )
 
 
+def released_package() -> Path:
+    """Return the Debian package of the last release."""
+    build = released.export(released.COMMITS[-1]) / "deploy/package/build"
+    folder = cached("released-package", released.COMMITS[-1:], lambda it: run(*_CARGO, build, it))
+    return next(folder.glob("*.deb"))
+
+
 def hand_installed_daemon() -> Path:
     """Return the folder `programs`, as the manual of `BEFORE_THE_PACKAGE` built it."""
 

@@ -19,7 +19,7 @@ use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
 use crate::settings::values::{show_duration, Address};
 use crate::settings::{self, Settings};
-use crate::{certificates, joined, tool, VERSION};
+use crate::{certificates, environment, joined, tool, VERSION};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
@@ -28,7 +28,7 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 const USAGE: &str = "\
 usage: ticketingd [--SETTING VALUE ...] [--check | --check-files | --print-settings]
-       ticketingd admin COMMAND ...
+       ticketingd admin COMMAND ... | environment COMMAND FILE
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
 Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
@@ -40,6 +40,7 @@ version 3, use ticketing-server.
   --check-files     test only the settings, secrets and certificates, then exit; works beside a running server
   --print-settings  print every setting, its value and where the value comes from, then exit
   admin             inspect, back up or recover a server; see ticketingd admin --help
+  environment       check or read the service's settings file; see ticketingd environment --help
   secret            create and print a random secret
   certificates      create certificates for TLS; see ticketingd certificates --help
   health            exit with 0 if the server at --http-listen is ready, and with 1 if it isn't
@@ -96,6 +97,9 @@ fn run() -> Result<(), Failure> {
             Arg::Value(word) if word == "certificates" && std::env::args_os().nth(1).as_ref() == Some(&word) => {
                 return print(&certificates::run(&mut words)?);
             }
+            Arg::Value(word) if word == "environment" && std::env::args_os().nth(1).as_ref() == Some(&word) => {
+                return environment::run(&Vec::from_iter(words.raw_args()?))?.map_or(Ok(()), |text| print(&text));
+            }
             Arg::Value(word) => {
                 let advice = word.to_str().and_then(tool::advice_for);
                 return Err(advice.map_or_else(|| Arg::Value(word).unexpected().into(), Failure::Settings));
@@ -103,19 +107,22 @@ fn run() -> Result<(), Failure> {
             _ => return Err(word.unexpected().into()),
         }
     }
-    given.add_variables(std::env::vars_os())?;
     if action == Action::Health {
+        given.add_variables(std::env::vars_os())?;
         return health(&given);
     }
-    start(&given, action)
+    given.warnings = environment::check_service(&given)?;
+    let slips = given.warnings.clone();
+    let loaded = given.add_variables(std::env::vars_os()).and_then(|()| Settings::load(&given));
+    start(&given, loaded.map_err(|error| error.after(slips))?, action)
 }
 
-fn start(given: &Given, action: Action) -> Result<(), Failure> {
-    let settings = Settings::load(given)?;
+fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failure> {
     if action == Action::PrintSettings {
         return print(&settings_text(given, &settings));
     }
     if action == Action::CheckFiles {
+        given.warnings.iter().try_for_each(|warning| writeln!(io::stderr(), "ticketingd: warning: {warning}"))?;
         return check_files(&settings);
     }
     memory::use_one_heap();

@@ -14,6 +14,7 @@ mod certificates;
 pub mod cli;
 pub mod console;
 pub mod driver;
+mod environment;
 pub mod failure;
 pub mod http;
 mod metrics;

@@ -3,12 +3,15 @@ server starts."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from importlib.util import find_spec
 from pathlib import Path
 
+from ticketing_server.protocol.formats_gen import IDENTITY_FILE
 from ticketing_server.settings import access, hints
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.as_written import expanded, trimmed, unexpanded, unwrapped
@@ -259,6 +262,19 @@ def _is_installed(module: str) -> bool:
         return False
 
 
+def _unused_data(state_directories: str) -> list[str]:
+    """Return a warning if the service's state directory, or a folder in it, has a server's data."""
+    for state in map(Path, filter(None, state_directories.split(os.pathsep))):
+        with suppress(OSError):
+            for folder in (state, *state.iterdir()):
+                if os.path.exists(folder / IDENTITY_FILE):
+                    return [
+                        f"{folder} has a server's data, but this server runs in memory, and may"
+                        " grant keys that are still held; set TICKETING_DATA_DIR to use the data"
+                    ]
+    return []
+
+
 def _warnings(given: Given, settings: Settings) -> list[str]:
     found = weak_secrets(settings.secrets) + cluster_warnings(settings)
     found += access.without_secret(settings.secrets, settings.rules) + open_ports(settings)
@@ -283,6 +299,8 @@ def _warnings(given: Given, settings: Settings) -> list[str]:
                 f"{name} has white space, quotes or a comment around it, which count as part of"
                 " the secret"
             )
+    if settings.data_dir is None:
+        found += _unused_data(given.env.get("STATE_DIRECTORY", ""))
     known = {setting.env for setting in SETTINGS} | _OTHER_ENV
     for name in sorted(given.env):
         if name.startswith(ENV_PREFIX) and trimmed(name) not in known:

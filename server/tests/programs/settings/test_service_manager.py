@@ -87,3 +87,20 @@ def test_the_files_are_checked_beside_a_running_server(
         secret.write_text("")
         code, said = check_files(program, settings)
         assert (code, "no secret" in said) == (2, True), said
+
+
+@pytest.mark.parametrize("inner", ["", "data"])
+def test_memory_mode_beside_a_state_directory_with_data_warns(inner: str, tmp_path: Path) -> None:
+    def warns(**settings: str) -> bool:
+        with Server(env={"STATE_DIRECTORY": f"/nowhere:{tmp_path}"}, **settings) as server:
+            pass
+        return f"{tmp_path / inner} has a server's data" in server.logged("warning")
+
+    assert [warns(), warns(data_dir=str(tmp_path / inner)), warns()] == [False, False, True]
+
+
+def test_a_data_directory_that_is_a_dangling_link_is_named(tmp_path: Path) -> None:
+    (tmp_path / "data").symlink_to("unmounted/locks")
+    cause = "is a link to unmounted/locks, which doesn't exist"
+    assert cause in Server(data_dir=f"{tmp_path}/data/").refusal()
+    assert cause in run("--check", "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/data").stderr

@@ -35,6 +35,12 @@ impl SettingsError {
         SettingsError { text: unreadable(path, error), cause }
     }
 
+    /// Put lines that may explain the error before it.
+    pub fn after(self, mut lines: Vec<String>) -> Self {
+        lines.push(self.text);
+        SettingsError { text: lines.join("\n"), cause: self.cause }
+    }
+
     /// Name the setting and its file. If the file could be read, `describe` words what is wrong with it.
     pub fn in_file(self, called: &str, path: &Path, describe: impl FnOnce(&str) -> String) -> Self {
         match self.cause {

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{channel, Receiver, Sender};
 
 use ticketing_node::dispatcher::{Limits, Secret};
+use ticketing_node::formats_gen::IDENTITY_FILE;
 use ticketing_node::log::Level;
 use ticketing_table::constants_gen::KEEPALIVE_S_CLUSTER;
 
@@ -166,8 +167,24 @@ impl Settings {
         found.extend(self.status.warnings(given, &self.http_listen));
         found.extend(self.admin.warnings(given, self.status.has_console));
         found.extend(self.memory.warnings(allowed_memory));
+        found.extend(self.data_dir.is_none().then(unused_data).flatten());
         [found, given.warnings.clone()].concat()
     }
+}
+
+/// Return a warning if the service's state directory, or a folder in it, has a server's data.
+fn unused_data() -> Option<String> {
+    let named = std::env::var_os("STATE_DIRECTORY").filter(|it| !it.is_empty())?;
+    let mut folders = std::env::split_paths(&named).flat_map(|state| {
+        let inner = state.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+        [state].into_iter().chain(inner)
+    });
+    let used = folders.find(|folder| folder.join(IDENTITY_FILE).exists())?;
+    Some(format!(
+        "{} has a server's data, but this server runs in memory, and may grant keys that are still held; set \
+         TICKETING_DATA_DIR to use the data",
+        used.display()
+    ))
 }
 
 /// Return a warning if a file of secrets is open to all users.

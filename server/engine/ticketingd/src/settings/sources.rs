@@ -26,7 +26,7 @@ pub struct Given {
     pub warnings: Vec<String>,
 }
 
-fn variable(name: &str) -> String {
+pub fn variable(name: &str) -> String {
     format!("TICKETING_{}", name.to_uppercase().replace('-', "_"))
 }
 
@@ -51,6 +51,11 @@ fn suggestion(given: &str, known: impl Iterator<Item = String>, least: f64) -> O
 
 fn all_names() -> impl Iterator<Item = &'static str> {
     SETTINGS.iter().map(|setting| setting.name).chain(REFUSED.iter().map(|(name, _)| *name))
+}
+
+/// Return the names of all variables that either server reads.
+pub fn all_variables() -> impl Iterator<Item = String> {
+    all_names().map(variable).chain([SECRET_VARIABLE, ADMIN_SECRET_VARIABLE, CLUSTER_SECRET_VARIABLE].map(String::from))
 }
 
 impl Given {
@@ -90,8 +95,8 @@ impl Given {
         for (name, value) in found.iter().filter(|(_, value)| !trimmed(&value.to_string_lossy()).is_empty()) {
             check_supported(name, variable)?;
             let Some(setting) = SETTINGS.iter().find(|setting| variable(setting.name) == *name) else {
-                let known = all_names().map(variable).chain(self.secret_variables().map(|(name, _)| name.into()));
-                self.warnings.extend(suggestion(name, known, 0.85).map(|it| format!("{name} is not a setting{it}")));
+                let meant = suggestion(name, all_variables(), 0.85);
+                self.warnings.extend(meant.map(|it| format!("{name} is not a setting{it}")));
                 continue;
             };
             if self.flags.contains_key(setting.name) {
@@ -130,6 +135,10 @@ impl Given {
             (None, Some(text)) => (text, "env"),
             (None, None) => (setting(name).default, "default"),
         }
+    }
+
+    pub fn flag(&self, name: &str) -> Option<&str> {
+        self.flags.get(name).map(String::as_str)
     }
 
     pub fn has(&self, name: &str) -> bool {

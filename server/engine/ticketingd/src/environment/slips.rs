@@ -1,0 +1,152 @@
+//! Finds the lines of a settings file that won't take effect as they are written.
+
+use super::reader::{line_ends, statements, Statement, LINE_ENDS};
+use crate::settings::as_written::{is_wrapped, trimmed};
+use crate::settings::sources::all_variables;
+
+const PREFIX: &str = "TICKETING_";
+/// The variables of the backups, the admin commands and the clients, which may share the file.
+const OTHER_VARIABLES: [&str; 8] = [
+    "BACKUP_DIR",
+    "BACKUP_KEEP",
+    "TICKETING_ADMIN_ADDRESS",
+    "TICKETING_CA_FILE",
+    "TICKETING_CLIENT_CERT_FILE",
+    "TICKETING_CLIENT_KEY_FILE",
+    "TICKETING_NAME",
+    "TICKETING_URL",
+];
+const TYPOS_MAX: usize = 2;
+
+pub struct Slip {
+    /// The line's number, and what is wrong. It has no value from the file, because that may be a secret.
+    pub text: String,
+    /// The variable that the line was meant to set, and may leave unset.
+    pub lost: Option<String>,
+}
+
+impl Slip {
+    fn new(line: usize, problem: &str) -> Self {
+        Slip { text: format!("line {line}: {problem}"), lost: None }
+    }
+
+    fn losing(line: usize, name: &str, problem: &str) -> Self {
+        Slip { lost: Some(name.into()), ..Slip::new(line, &format!("{name} {problem}")) }
+    }
+}
+
+pub fn find(file: &str) -> Vec<Slip> {
+    let known = Vec::from_iter(all_variables().chain(OTHER_VARIABLES.map(String::from)));
+    let (all, mut found) = (statements(file), Vec::new());
+    for (at, statement) in all.iter().enumerate() {
+        found.extend(cut_in_two(statement, all.get(at + 1), &known).or_else(|| match statement.assigned() {
+            None => dropped(statement, &known),
+            Some(value) if known.iter().any(|it| it == statement.name) => altered(statement, value, &all[at + 1..]),
+            Some(_) => misnamed(statement, &known),
+        }));
+        found.extend(swallowed(statement, &known));
+    }
+    found
+}
+
+/// Find a name that has an `=` or a line break inside it.
+fn cut_in_two(statement: &Statement, next: Option<&Statement>, known: &[String]) -> Option<Slip> {
+    let end = match &statement.value {
+        Some(value) => value.split_once('=')?.0,
+        None => next?.name,
+    };
+    let parts = [statement.name, end];
+    let meant = misspelled(&parts.concat(), known).filter(|it| !parts.contains(it))?;
+    Some(Slip::losing(statement.line, meant, "is not set, because its name is misspelled or cut in two"))
+}
+
+fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
+    let &Statement { line, name, .. } = statement;
+    let visible = trimmed(name);
+    if visible.is_empty() || visible.starts_with(['#', ';']) {
+        return None;
+    }
+    let Some(meant) = misspelled(name, known).or_else(|| mentioned(name, known)).filter(|_| !visible.starts_with("//"))
+    else {
+        return Some(Slip::new(line, "systemd ignores this line; write NAME=value, or put # before a comment"));
+    };
+    let advice = match name.is_ascii() {
+        true => format!("begin it with exactly {meant}="),
+        false => "save the file without a byte order mark, and type the name and its = again".into(),
+    };
+    Some(Slip::losing(line, meant, &format!("is not set, because systemd ignores this line; {advice}")))
+}
+
+fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Option<Slip> {
+    if let Some(meant) = misspelled(name, known) {
+        return Some(Slip::losing(line, meant, "is not set, because its name is misspelled"));
+    }
+    // A name such as OLD_TICKETING_ACCESS_FILE may be a way to turn a line off.
+    let problem = match mentioned(name, known) {
+        Some(meant) => format!("the name is not a setting; did you mean {meant}?"),
+        None if !name.to_uppercase().starts_with(PREFIX) => return None,
+        None if name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_') => format!("{name} is not a setting"),
+        None => "the name is not a setting".into(),
+    };
+    Some(Slip::new(line, &problem))
+}
+
+/// Check a statement whose name is right.
+fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Slip> {
+    let &Statement { line, name, text, .. } = statement;
+    if statement.follows_backslash {
+        return Some(Slip::losing(line, name, "is ignored before systemd 254; remove the backslash above it"));
+    }
+    if value.is_empty() && later.first().is_some_and(|next| next.line == line + 1 && next.value.is_none()) {
+        return Some(Slip::losing(line, name, "is empty; write its value on the same line"));
+    }
+    let last = later.iter().rfind(|it| it.name == name && it.value.is_some());
+    let problem = if let Some(last) = last.filter(|it| it.assigned() != Some(value)) {
+        format!("has no effect here, because line {} sets it again", last.line)
+    } else if value.contains(LINE_ENDS) || text.lines().skip(1).any(|it| it.trim_start().starts_with('#')) {
+        "continues on the next line, because of an open quote or a backslash".into()
+    } else if !name.ends_with("_SECRET") && (has_strays(value) || is_wrapped(text)) {
+        "has a comment, a quote or punctuation that becomes part of its value".into()
+    } else {
+        return None;
+    };
+    Some(Slip::new(line, &format!("{name} {problem}")))
+}
+
+fn has_strays(value: &str) -> bool {
+    let is_stray = |it| "\"'`“”‘’;=".contains(it);
+    value.starts_with(is_stray) || value.ends_with(is_stray) || value.ends_with(',')
+}
+
+/// Find the settings that have become part of another line's value.
+fn swallowed(statement: &Statement, known: &[String]) -> Vec<Slip> {
+    let problem = format!("is not set, because it is part of the value in line {}", statement.line);
+    let found = statement.text.match_indices('=').skip(1).filter_map(|(at, _)| {
+        let before = &statement.text[..at];
+        let own_line = before.rsplit(LINE_ENDS).next().filter(|it| !it.contains('#') && !it.starts_with(';'))?;
+        let name = known.iter().find(|it| own_line.trim_end().ends_with(*it))?;
+        Some(Slip::losing(statement.line + line_ends(before), name, &problem))
+    });
+    found.collect()
+}
+
+/// Return the variable that a name stands for, apart from its case, its punctuation, and its prefix or a few typos.
+fn misspelled<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
+    let written = letters(name);
+    let typos = |it: &str| match it.strip_prefix(PREFIX) {
+        Some(short) if letters(short) == written => 0,
+        _ => strsim::osa_distance(&letters(it), &written),
+    };
+    known.iter().map(String::as_str).min_by_key(|it| typos(it)).filter(|it| typos(it) <= TYPOS_MAX)
+}
+
+/// Return the variable whose name stands in a text.
+fn mentioned<'a>(text: &str, known: &'a [String]) -> Option<&'a str> {
+    let mut words = text.split([' ', '\t', ':']).filter(|it| it.contains(['_', '-']) && !it.contains('/'));
+    let whole = || known.iter().map(String::as_str).filter(|it| text.contains(it)).max_by_key(|it| it.len());
+    words.find_map(|word| misspelled(word, known)).or_else(whole)
+}
+
+fn letters(name: &str) -> String {
+    name.chars().filter(char::is_ascii_alphanumeric).map(|it| it.to_ascii_uppercase()).collect()
+}
