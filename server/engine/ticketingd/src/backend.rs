@@ -61,6 +61,11 @@ pub trait Backend {
         false
     }
 
+    /// Return whether the lock table has been up to date at any time since the server started.
+    fn has_been_current(&self) -> bool {
+        true
+    }
+
     /// Ask for the file of a snapshot that covers all entries applied so far. A turn must follow.
     fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {
         None

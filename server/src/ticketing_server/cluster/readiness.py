@@ -20,11 +20,20 @@ class Readiness:
         self._raft = raft
         self._caught_up_at: int | None = None
         """The entry with which this node drew level with the leader, if it has done so."""
+        self.has_been_current = False
+        """Whether the lock table has been up to date at any time since the node started.
+
+        Until then, it may hold only an old snapshot, and must not be used for a backup.
+        """
 
     def update(self, applied: int) -> None:
         """Look at the node's progress. `applied` is the last entry in its lock table."""
         raft = self._raft
         commit = raft.leader_commit
+        if not self.has_been_current and raft.log.term(applied) == raft.term:
+            # The snapshot with which a follower has started may be of the current term too.
+            is_level = commit is not None and applied >= commit
+            self.has_been_current = raft.role == LEADER or is_level
         if raft.role == LEADER:
             self._caught_up_at = 0
         elif commit is None:

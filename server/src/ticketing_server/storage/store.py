@@ -22,6 +22,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import TEMPORARY, Directory, put
 from ticketing_server.storage.identity import Identity, write_identity
+from ticketing_server.storage.names import is_leftover, is_torn
 from ticketing_server.storage.records import (
     ENTRY_OVERHEAD,
     HARD_STATE_BYTES,
@@ -29,7 +30,6 @@ from ticketing_server.storage.records import (
     MARK,
     MARK_BYTES,
     SECTOR,
-    SNAPSHOT_PREFIX,
     Encoder,
     Header,
     Mark,
@@ -334,15 +334,14 @@ class Store:
             f"from {segment_name(torn.segment)} at byte {torn.offset} and moved to "
             f"{self.directory.label}/{name}"
         )
-        kept = sorted(name for name in self.directory.list() if name.startswith(TORN_PREFIX))
+        kept = sorted(filter(is_torn, self.directory.list()))
         for old in kept[:-KEPT_TORN]:
             self.directory.unlink(old)
 
     def _clean(self, surplus: Sequence[int]) -> None:
         held = self._mark.name if self._mark else ""
         for name in self.directory.list():
-            is_old = name.startswith(SNAPSHOT_PREFIX) and name != held
-            if name == SPARE or name.endswith(TEMPORARY) or is_old:
+            if is_leftover(name) and name != held:
                 self.directory.unlink(name)
         for segment in surplus:
             self.directory.unlink(segment_name(segment))

@@ -256,6 +256,12 @@ impl<S> ClusterNode<S> {
         self.readiness.why_not(&self.raft)
     }
 
+    /// Return whether the lock table has been up to date at any time since the node started. Until then, it may hold
+    /// only an old snapshot, and must not be used for a backup.
+    pub fn has_been_current(&self) -> bool {
+        self.readiness.has_been_current
+    }
+
     pub fn is_making_snapshot(&self) -> bool {
         self.snapshots.is_under_way()
     }

@@ -9,11 +9,16 @@ const BEHIND_ENTRIES_MAX: u64 = 1_000;
 pub struct Readiness {
     /// The entry with which this node drew level with the leader, if it has done so.
     caught_up_at: Option<u64>,
+    pub(super) has_been_current: bool,
 }
 
 impl Readiness {
     /// Look at the node's progress. `applied` is the last entry in its lock table.
     pub(super) fn update(&mut self, raft: &Raft, applied: u64) {
+        if !self.has_been_current && raft.log.term(applied) == Some(raft.term) {
+            // The snapshot with which a follower has started may be of the current term too.
+            self.has_been_current = raft.is_leader() || raft.leader_commit.is_some_and(|commit| applied >= commit);
+        }
         self.caught_up_at = match (raft.leader_commit, self.caught_up_at) {
             _ if raft.is_leader() => Some(0),
             (None, known) => known,

@@ -6,6 +6,7 @@
 
 pub mod directory;
 pub mod identity;
+pub mod names;
 pub mod reader;
 pub mod records;
 mod recovery;

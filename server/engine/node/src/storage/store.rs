@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::directory::{Directory, OpenError};
 use super::identity::{write_identity, Identity};
+use super::names::{is_leftover, is_torn};
 use super::reader::{Contents, Places, Reader};
 use super::records::{align, encode_closing, Encoder, Header, Mark, Place};
 use super::records::{ENTRY_OVERHEAD, HARD_STATE_BYTES, HEADER_BYTES, MARK_BYTES};
@@ -293,16 +294,13 @@ impl Store {
              {offset} and moved to {}/{name}",
             directory.label()
         ));
-        let kept: Vec<String> = directory.list()?.into_iter().filter(|name| name.starts_with(TORN_PREFIX)).collect();
+        let kept: Vec<String> = directory.list()?.into_iter().filter(|name| is_torn(name)).collect();
         kept[..kept.len().saturating_sub(KEPT_TORN)].iter().try_for_each(|old| directory.unlink(old))
     }
 
     fn clean(&self, surplus: &[u64]) -> io::Result<()> {
         let held = self.reader.mark().map(|mark| mark.name());
-        let is_litter = |name: &String| {
-            let is_old = name.starts_with(SNAPSHOT_PREFIX) && Some(name) != held.as_ref();
-            name == SPARE_FILE || name.ends_with(TEMPORARY_SUFFIX) || is_old
-        };
+        let is_litter = |name: &String| is_leftover(name) && Some(name) != held.as_ref();
         let litter = self.directory().list()?.into_iter().filter(is_litter);
         litter.chain(surplus.iter().copied().map(segment_name)).try_for_each(|name| self.directory().unlink(&name))
     }

@@ -20,6 +20,10 @@ use crate::settings::as_written::for_shell;
 pub const REASON_CHARS_MAX: usize = 200;
 const COMMIT_TIMEOUT_NS: u64 = 5 * SECOND;
 const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
+const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its backup could lack \
+    tickets; wait, or use another node. Use `recover` only if a majority of the nodes is lost for good";
+const LOG_NOT_APPLIED: &str = "this server hasn't applied its log since it started, so its backup could lack tickets; \
+    try again, or see the server's log";
 
 /// The server that a call acts on, just after its core has ended a turn.
 pub struct Host<'a, C> {
@@ -169,6 +173,10 @@ impl Call {
         let pb::TakeSnapshotRequest {} = self.decode()?;
         // Report the state from before the snapshot, because later changes may be missing from it.
         let before = host.state();
+        if !host.core.has_been_current() {
+            let is_alone = before.role() == Role::Alone;
+            return Err(Code::Aborted.because(if is_alone { LOG_NOT_APPLIED } else { NO_LEADER_YET }));
+        }
         let Some(file) = host.core.snapshot_now() else {
             let text = "there are no backups in memory mode; start the server with --data-dir";
             return Err(Code::FailedPrecondition.because(text));

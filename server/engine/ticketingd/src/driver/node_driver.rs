@@ -354,11 +354,14 @@ impl Backend for NodeDriver {
         self.node.transfer(slot, now)
     }
 
+    fn has_been_current(&self) -> bool {
+        self.node.has_been_current()
+    }
+
     fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {
         let raft = self.node.raft();
         let waiter = self.snapshot_waiters.add(raft.applied);
         match raft.snapshot.as_ref().filter(|snapshot| snapshot.index >= raft.applied) {
-            _ if raft.applied == 0 => self.snapshot_waiters.fail("no entry has been applied yet"),
             Some(snapshot) => match self.interpreter.file_of(snapshot) {
                 Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
                 None => self.machine.read_snapshot(snapshot.index, None),

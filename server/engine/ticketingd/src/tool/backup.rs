@@ -11,21 +11,22 @@ use ticketing_node::log::readable;
 
 use super::connect::Calls;
 use super::error::{Error, Exit};
+use super::interrupts;
 use super::online::done;
 use super::options::Options;
 use super::target::Target;
 use super::text::quoted;
-use crate::admin::messages_gen::{AppliedState, Method, TakeSnapshotResponse};
+use crate::admin::messages_gen::{AppliedState, Method, Mode, TakeSnapshotResponse};
 use crate::driver::system::random;
 use crate::failure::lacks_descriptors;
 
 const TIMEOUT_S: u64 = 600;
+const NO_LEADER: &str =
+    "this node has no leader, so the backup may lack tickets; keep your earlier backups, and use a \
+    node that has a leader if there is one";
 
 pub fn snapshot(options: &Options) -> Result<String, Error> {
     let target = Target::new(options, TIMEOUT_S)?;
-    let report = |state, size: usize, place: &str| {
-        done(options, &state, &format!("wrote {size} bytes to {place}"), |json| json.with("size", size))
-    };
     let Some(path) = &options.backup else {
         if io::stdout().is_terminal() {
             return Err(Exit::Usage.because("standard output is a terminal; redirect it to a file or a pipe"));
@@ -35,7 +36,7 @@ pub fn snapshot(options: &Options) -> Result<String, Error> {
             let cause = explain(&error);
             Exit::Disk.because(format!("standard output can't be written ({cause}), so the backup is incomplete"))
         })?;
-        _ = io::stderr().write_all(report(state, data.len(), "standard output").as_bytes());
+        _ = io::stderr().write_all(report(options, state, data.len(), "standard output").as_bytes());
         return Ok(String::new());
     };
     let refusal = |error: io::Error| {
@@ -45,8 +46,21 @@ pub fn snapshot(options: &Options) -> Result<String, Error> {
     // A wrong path is reported before the server does any work.
     refuse_if_taken(path).and_then(|()| Part::create(path)).map_err(refusal)?;
     let (state, data) = receive(target)?;
-    Part::create(path).and_then(|part| part.publish(&data, path)).map_err(refusal)?;
-    Ok(report(state, data.len(), &readable(path.as_os_str().as_encoded_bytes())))
+    interrupts::defer(|| Part::create(path)?.publish(&data, path)).map_err(refusal)?;
+    Ok(report(options, state, data.len(), &readable(path.as_os_str().as_encoded_bytes())))
+}
+
+/// Return the report, and print a warning if the node had no leader.
+fn report(options: &Options, state: Option<AppliedState>, size: usize, place: &str) -> String {
+    let text = format!("wrote {size} bytes to {place}");
+    if state.as_ref().is_none_or(|state| state.mode() != Mode::Cluster || !state.leader.is_empty()) {
+        return done(options, &state, &text, |json| json.with("size", size));
+    }
+    // The report of a piped backup goes to standard error, and must remain valid JSON.
+    if options.backup.is_some() || !options.json {
+        _ = writeln!(io::stderr(), "ticketingd admin: warning: {NO_LEADER}");
+    }
+    done(options, &state, &text, |json| json.with("size", size).with("warning", NO_LEADER))
 }
 
 fn receive(target: Target) -> Result<(Option<AppliedState>, Vec<u8>), Error> {

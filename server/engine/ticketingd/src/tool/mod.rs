@@ -7,6 +7,7 @@ mod backup;
 mod commands;
 mod connect;
 mod error;
+mod interrupts;
 mod offline;
 mod online;
 mod options;
@@ -19,8 +20,6 @@ mod words;
 
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
-use std::sync::atomic::AtomicBool;
-use std::sync::Arc;
 
 pub use self::commands::advice_for;
 use self::error::{Error, Exit};
@@ -33,10 +32,7 @@ pub fn main() -> ExitCode {
         _ = writeln!(io::stderr(), "ticketingd admin: this is a bug, please report it: {panic}");
         std::process::exit(Exit::Bug as i32);
     }));
-    // Without a handler, the first process of a container would ignore these signals.
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-        _ = signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, Arc::new(AtomicBool::new(true)));
-    }
+    interrupts::catch();
     let Err(error) = run() else { return ExitCode::SUCCESS };
     _ = writeln!(io::stderr(), "ticketingd admin: {}", error.text);
     ExitCode::from(error.exit as u8)

@@ -22,10 +22,11 @@ use ticketing_node::storage::store::Opened;
 use ticketing_table::table::MS;
 
 use super::error::{Error, Exit};
+use super::interrupts;
 use super::options::Options;
 use super::program;
 use super::text::{indented, quoted};
-use crate::driver::open_node::{lock, open_store};
+use crate::driver::open_node::{lock, open_store, untouched};
 use crate::driver::system::random;
 use crate::settings::as_written::for_shell;
 use crate::settings::permissions::{directory_problem, unreadable};
@@ -33,6 +34,9 @@ use crate::settings::values::show_duration;
 
 /// No real cluster reaches this term.
 const TERM_END: u64 = 1 << 63;
+/// Each program, and how its files begin.
+const COMPRESSORS: [(&str, &[u8]); 4] =
+    [("gzip", b"\x1f\x8b"), ("bzip2", b"BZh"), ("xz", b"\xfd7zXZ"), ("zstd", b"\x28\xb5\x2f\xfd")];
 const DRILL: &str =
     "give the recovered node another cluster secret, because it can stop every node of the old cluster that it reaches";
 
@@ -75,7 +79,8 @@ pub fn restore(options: &Options) -> Result<String, Error> {
 pub fn recover(options: &Options) -> Result<String, Error> {
     let path = &options.data_dir;
     must_exist(path)?;
-    let start = with_store(path, |opened| {
+    let open = if options.yes { with_store } else { with_untouched_store };
+    let start = open(path, |opened: &mut Opened| {
         let mut start = replay(opened, path)?;
         let (slots, refusal) = (start.meta.configuration.slots, |why| Exit::Directory.because(quoted(path) + why));
         // A paused server is recovered only to change its pause.
@@ -170,6 +175,9 @@ impl Start {
                     "its {name} is {number}, which can't come from a real cluster; use another backup or node"
                 )));
             }
+        }
+        if interrupts::is_pending() {
+            return Err(failure(path, io::Error::from(ErrorKind::Interrupted)));
         }
         let members = vec![(slot, opened.store.identity.node_id)];
         self.meta.configuration = Configuration { cluster_id: random::<CLUSTER_ID_BYTES>().into(), members, slots };
@@ -276,6 +284,10 @@ fn read_backup(path: Option<&Path>) -> Result<Start, Error> {
     read.map_err(|error| {
         Exit::Usage.because(format!("--snapshot: {name} {}", unreadable(path.unwrap_or(Path::new(".")), &error)))
     })?;
+    if let Some((tool, _)) = COMPRESSORS.iter().find(|(_, magic)| data.starts_with(magic)) {
+        let text = format!("--snapshot: {name} is compressed; unpack it first with `{tool} -d`");
+        return Err(Exit::Directory.because(text));
+    }
     Start::read(&data).map_err(|problem| {
         let problem = if data.is_empty() { "it is empty" } else { &problem };
         Exit::Directory.because(match snapshot_file::is_newer(&data) {
@@ -290,13 +302,20 @@ fn read_backup(path: Option<&Path>) -> Result<Start, Error> {
 
 /// Open and lock a data directory for the duration of `work`.
 fn with_store<T>(path: &Path, work: impl FnOnce(&mut Opened) -> Result<T, Error>) -> Result<T, Error> {
-    let locked = lock(path).map_err(|error| failure(path, error))?;
-    let opened = open_store(locked.directory.clone()).map_err(|error| failure(path, error));
-    let result = opened.and_then(|mut opened| work(&mut opened));
-    // Opening the store writes to it, so this is needed even after a refusal.
-    #[cfg(unix)]
-    keep_owner(path).map_err(|error| failure(path, error))?;
-    result
+    interrupts::defer(|| {
+        let locked = lock(path).map_err(|error| failure(path, error))?;
+        let opened = open_store(locked.directory.clone()).map_err(|error| failure(path, error));
+        let result = opened.and_then(|mut opened| work(&mut opened));
+        // Opening the store writes to it, so this is needed even after a refusal.
+        #[cfg(unix)]
+        keep_owner(path).map_err(|error| failure(path, error))?;
+        result
+    })
+}
+
+/// Like `with_store`, but nothing on the disk changes.
+fn with_untouched_store<T>(path: &Path, work: impl FnOnce(&mut Opened) -> Result<T, Error>) -> Result<T, Error> {
+    work(&mut untouched(path).and_then(open_store).map_err(|error| failure(path, error))?)
 }
 
 /// Give root's files to the directory's owner, because the server runs as that user.

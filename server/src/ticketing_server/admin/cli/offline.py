@@ -13,14 +13,16 @@ import stat
 import sys
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from ticketing_server.admin.cli import interrupts
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE, AdminError
 from ticketing_server.cluster import founding, snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.driver.disk.opening import lock_directory, open_store
+from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.protocol.formats_gen import SETTING_ASIDE_FILE
 from ticketing_server.protocol.limits import TOKEN_FLOOR_END
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
@@ -38,6 +40,8 @@ _MS = 1_000_000
 _NEVER = 1 << 63
 _TOKEN_NEVER = TOKEN_FLOOR_END + (1 << 62)
 """An upper bound for sanity-checking tokens. No real cluster ever reaches this value."""
+_COMPRESSORS = {"gzip": b"\x1f\x8b", "bzip2": b"BZh", "xz": b"\xfd7zXZ", "zstd": b"(\xb5/\xfd"}
+"""Each program, and how its files begin."""
 _DRILL = (
     "give the recovered node another cluster secret, because it can stop every node of the old"
     " cluster that it reaches"
@@ -83,7 +87,7 @@ def recover(options: Namespace) -> str:
     """Create a new cluster from a surviving node after a permanent loss of quorum."""
     path: Path = options.data_dir
     _must_exist(path)
-    with _opened(path) as opened:
+    with _opened(path) if options.yes else _opened_untouched(path) as opened:
         meta, replica = _replay(opened, path)
         slots = meta.configuration.slots
         # A paused server is recovered only to change its pause.
@@ -191,6 +195,7 @@ def _found(
             f"its term is {term}, which can't come from a real cluster; use another backup or node",
             DIRECTORY,
         )
+    interrupts.raise_if_pending()
     node_id = opened.identity.node_id
     configuration = Configuration(os.urandom(CLUSTER_ID_BYTES), ((slot, node_id),), slots)
     snapshot = founding.write_start(opened, meta, replica, configuration, replaces=replaces)
@@ -228,6 +233,10 @@ def _read_backup(path: Path | None) -> tuple[Snapshot, Replica]:
         data = sys.stdin.buffer.read() if path is None else path.read_bytes()
     except OSError as error:
         raise AdminError(f"--snapshot: {name} {unreadable(path or Path(), error)}", USAGE) from None
+    for tool, magic in _COMPRESSORS.items():
+        if data.startswith(magic):
+            text = f"--snapshot: {name} is compressed; unpack it first with `{tool} -d`"
+            raise AdminError(text, DIRECTORY)
     try:
         return snapshot_file.read(data)
     except ValueError as error:
@@ -247,13 +256,20 @@ def _read_backup(path: Path | None) -> tuple[Snapshot, Replica]:
 @contextmanager
 def _opened(path: Path) -> Iterator[Opened]:
     """Open and lock a data directory. Errors are raised as AdminError."""
-    with explaining_errors(path):
+    with interrupts.deferred(), explaining_errors(path):
         directory = lock_directory(path)
         try:
             yield open_store(directory)
         finally:
             directory.close()
             _keep_owner(path)
+
+
+@contextmanager
+def _opened_untouched(path: Path) -> Iterator[Opened]:
+    """Like `_opened`, but nothing on the disk changes."""
+    with explaining_errors(path), closing(lock_directory(path, only_check=True)) as directory:
+        yield open_store(UntouchedDirectory(directory))
 
 
 @contextmanager

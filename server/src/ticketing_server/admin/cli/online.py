@@ -34,6 +34,10 @@ _LISTING_TIMEOUT_S = 60.0
 _SNAPSHOT_TIMEOUT_S = 600.0
 """The default timeouts for listings and snapshots, both of which can be slow."""
 _NOT_THE_FILE = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
+_NO_LEADER = (
+    "this node has no leader, so the backup may lack tickets; keep your earlier backups, and use a"
+    " node that has a leader if there is one"
+)
 _Item = TypeVar("_Item")
 _Page = tuple[pb.AppliedState, list[_Item], int | None]
 
@@ -154,8 +158,7 @@ def snapshot(options: Namespace) -> str:
     to = _patient(options, _SNAPSHOT_TIMEOUT_S)
     if path is None:
         state, size = _to_output(to)
-        text = _done(options, state, f"wrote {size} bytes to standard output", size=size)
-        print(text, end="", file=sys.stderr)
+        print(_backup_report(options, state, size, "standard output"), end="", file=sys.stderr)
         return ""
     with _refusing_disk(path):
         _refuse_if_taken(path)
@@ -169,8 +172,18 @@ def snapshot(options: Namespace) -> str:
                 _publish(part, path)
             finally:
                 part.unlink(missing_ok=True)
-    size = len(data)
-    return _done(options, state, f"wrote {size} bytes to {readable(str(path))}", size=size)
+    return _backup_report(options, state, len(data), readable(str(path)))
+
+
+def _backup_report(options: Namespace, state: pb.AppliedState, size: int, place: str) -> str:
+    """Return the report, and print a warning if the node had no leader."""
+    text = f"wrote {size} bytes to {place}"
+    if state.mode != pb.MODE_CLUSTER or state.leader:
+        return _done(options, state, text, size=size)
+    # The report of a piped backup goes to standard error, and must remain valid JSON.
+    if options.file is not None or not options.json:
+        print(f"ticketing-admin: warning: {_NO_LEADER}", file=sys.stderr)
+    return _done(options, state, text, size=size, warning=_NO_LEADER)
 
 
 def _to_output(to: Target) -> tuple[pb.AppliedState, int]:

@@ -13,6 +13,14 @@ if TYPE_CHECKING:
     from ticketing_server.driver.node_driver import ClusterDriver
 
 _Role = Literal["alone", "leader", "follower", "candidate", "learner"]
+_NO_LEADER_YET = (
+    "this node hasn't caught up with a leader since it started, so its backup could lack tickets;"
+    " wait, or use another node. Use `recover` only if a majority of the nodes is lost for good"
+)
+_LOG_NOT_APPLIED = (
+    "this server hasn't applied its log since it started, so its backup could lack tickets; try"
+    " again, or see the server's log"
+)
 
 
 class DriverKeeper:
@@ -58,6 +66,8 @@ class DriverKeeper:
 
         Raise CantDo on failure.
         """
+        if not self._driver.node.readiness.has_been_current:
+            raise CantDo(_LOG_NOT_APPLIED if self._is_alone else _NO_LEADER_YET)
         try:
             return await self._driver.snapshot_now()
         except TimeoutError:
