@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from containers import DEPLOY, START_TIMEOUT_S
+from tests.patience import eventually, wait_until_ready
+from tests.programs.servers import ADMIN, Cluster, status
 from ticketing_server.driver.environment import clean_environment
-from ticketing_server.testing import ServerProcess
+from ticketing_server.testing import ServerProcess, make_certificates
 
 
 class Backups:
@@ -22,13 +25,14 @@ class Backups:
         (home / "bin/ticketingd").symlink_to(daemon)
         self.start("data")
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, **settings: str) -> None:
         self.data, self.address = self.home / name, f"unix:{self.home}/{name}.socket"
-        self.server = ServerProcess(data_dir=str(self.data), admin_listen=self.address)
+        settings = {"data_dir": str(self.data), "admin_listen": self.address, **settings}
+        self.server = ServerProcess(**settings)
         self.server.program = [str(self.daemon)]
         self.server.start()
 
-    def run(self, code: int = 0, **changed: str) -> str:
+    def run(self, code: int = 0, *words: str, **changed: str) -> str:
         variables = {
             "PATH": f"{self.home}/bin:{os.environ['PATH']}",
             "TICKETING_DATA_DIR": str(self.data),
@@ -37,7 +41,7 @@ class Backups:
             "BACKUP_KEEP": "2",
         }
         done = subprocess.run(
-            [DEPLOY / "package/backup"],
+            [DEPLOY / "package/backup", *words],
             env=clean_environment() | variables | changed,
             capture_output=True,
             text=True,
@@ -45,6 +49,10 @@ class Backups:
         )
         assert done.returncode == code, done.stderr
         return done.stderr
+
+    def replace_sleep(self, script: str) -> None:
+        (self.home / "bin/sleep").write_text(f"#!/bin/sh\n{script}\n")
+        (self.home / "bin/sleep").chmod(0o755)
 
     def files(self) -> list[str]:
         return sorted(os.listdir(self.folder))
@@ -74,12 +82,73 @@ def test_backups_push_out_only_older_ones_of_their_own_cluster(backups: Backups)
     assert set(good) <= set(backups.files())
 
 
-def test_the_new_backup_stays_after_the_clock_was_set_back(backups: Backups) -> None:
+def test_backups_from_the_future_are_neither_counted_nor_removed(backups: Backups) -> None:
     backups.run()
     (first,) = backups.files()
-    (backups.folder / first).rename(backups.folder / f"9{first[1:]}")
-    backups.run(BACKUP_KEEP="1")
-    assert [name[0] for name in backups.files()] == [first[0]]
+    future = [f"{digit}{first[1:]}" for digit in "789"]
+    for name in future:
+        (backups.folder / name).touch()
+    backups.run()
+    kept, second, *rest = backups.files()
+    assert (kept, rest) == (first, future)
+    backups.run()
+    kept, _, *rest = backups.files()
+    assert (kept, rest) == (second, future)
+
+
+@pytest.mark.slow
+def test_a_node_without_a_leader_pushes_out_no_backup(
+    backups: Backups, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [str(backups.daemon)]))
+    with Cluster(tmp_path, restart_grace="1ms", **ADMIN) as cluster:
+        cluster.start()
+        wait_until_ready(node := cluster.nodes[2])
+        (backups.address,) = node.values("admin-listen")
+        backups.run()
+        (good,) = backups.files()
+        cluster.kill(0)
+        cluster.kill(1)
+        eventually(lambda: status(node)["node"]["leader_slot"] is None, "it has no leader")
+        backups.replace_sleep("")
+        for _ in range(2):
+            said = backups.run(6, BACKUP_KEEP="1")
+            kept, doubtful = backups.files()
+            assert kept == good
+            assert doubtful.endswith(".no-leader")
+            assert doubtful in said
+
+        cluster.launch(2)
+        (backups.address,) = cluster.nodes[2].values("admin-listen")
+        assert backups.run(6, BACKUP_KEEP="1").count("use another node") == 1
+        assert backups.files() == [good, doubtful]
+
+        # The other nodes come back while the script waits.
+        os.mkfifo(gate := tmp_path / "gate")
+        backups.replace_sleep(f"[ ! -p '{gate}' ] || cat '{gate}' 3> '{tmp_path}/waits'")
+        with ThreadPoolExecutor() as pool, gate.open("r+b", buffering=0):
+            waiting = pool.submit(backups.run, BACKUP_KEEP="1")
+            eventually((tmp_path / "waits").exists, "the script waits")
+            cluster.launch(0, 1)
+            wait_until_ready(*cluster.nodes)
+            gate.unlink()
+        assert waiting.result() == ""
+        kept, new = backups.files()
+        assert (kept, new.endswith(".snap")) == (doubtful, True)
+
+
+def test_a_unix_socket_is_preferred_because_it_has_no_tls(backups: Backups) -> None:
+    made = make_certificates(backups.home)
+    tls = {"admin_tls_cert": str(made.server_cert), "admin_tls_key": str(made.server_key)}
+    backups.server.close()
+    backups.start("tls", admin_listen=f"127.0.0.1:0,unix:{backups.home}/a socket", **tls)
+    variables = {f"TICKETING_{name.upper()}": value for name, value in tls.items()}
+    port, socket = backups.server.values("admin-listen")
+    backups.address = f"{port},unix:{backups.home}/out-of-sight, {socket} "
+    backups.run(**variables)
+    backups.run(0, "--tls-ca", str(made.ca), **variables)
+    backups.address = port
+    assert "add unix:/run/ticketing/admin.socket" in backups.run(3, **variables)
 
 
 @pytest.mark.parametrize("step", ["status", "snapshot", "restore"])
