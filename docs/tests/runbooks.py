@@ -47,6 +47,8 @@ in_an_emergency = pytest.mark.parametrize(
     "site", [f"{REFERENCE}+mount", f"{DAEMON}+alone", f"{DAEMON}+alone+mount"], indirect=True
 )
 """Runs a test on nodes that have only ticketingd, and with data directories on mount points."""
+FIND_DATA_DIR = "backup.md#find-the-data-directory"
+"""The step that a reader takes before any block that needs its variable."""
 _BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 _PLACEHOLDER = re.compile(r"[A-Z]+")
 
@@ -98,7 +100,10 @@ class Reader:
 
     def run(self, block: str, *machines: Machine, code: int = 0) -> str:
         """Paste a block on each machine in turn, and return the output."""
-        return self.saw("".join(machine.run(self.use(block), code) for machine in machines))
+        script = self.use(block)
+        if "${DATA_DIR" in block:
+            script = self.use(*self.blocks(FIND_DATA_DIR)) + block
+        return self.saw("".join(machine.run(script, code) for machine in machines))
 
     def saw(self, text: str) -> str:
         """Note something that the page makes its reader type or look at."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import re
 from pathlib import Path
 
 from runbooks import FOLLOWED, NEED_SYSTEMD, NOT_WITH_DAEMON, Reader, sections
@@ -33,6 +34,12 @@ def test_every_section_has_a_test() -> None:
     assert set(sections()) == FOLLOWED | NEED_SYSTEMD
     on_machines = "".join(path.read_text() for path in ROOT.glob("deploy/machines/test_*.py"))
     assert [name for name in NEED_SYSTEMD if f'{name}"' not in on_machines] == []
+
+
+def test_no_command_assumes_a_data_directory_or_accepts_an_empty_one() -> None:
+    reader = Reader(sorted(ROOT.glob("docs/operate/*.md")))
+    commands = "".join(block for name in reader.sections for block in reader.blocks(name))
+    assert not re.findall(r".*(?:/var/lib\b|\$\{?DATA_DIR(?!:\?)).*", commands)
 
 
 def test_the_tests_that_leave_out_ticketingd_exist() -> None:

@@ -48,8 +48,8 @@ def test_files_that_were_set_aside_come_back(site: Site, reader: Reader) -> None
     server = site.single()
     token = site.take("held")
     (block,) = reader.blocks(SET_ASIDE)
-    assert "in use" in server.run(block.splitlines()[1], code=4)
-    assert "would move" in server.run(block.replace(" --yes", ""), code=2)
+    assert "in use" in reader.run(block.splitlines()[1], server, code=4)
+    assert "would move" in reader.run(block.replace(" --yes", ""), server, code=2)
     reader.run(block, server)
     site.start([server])
     assert server.status()["tickets"] == 0

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 from machines import NAMES, Machine, Site, eventually
-from runbooks import Reader, follows, in_an_emergency
+from runbooks import FIND_DATA_DIR, Reader, follows, in_an_emergency
 
 pytestmark = pytest.mark.slow
 CHOOSE = "backup.md#choose-the-grace-and-the-lowest-token"
@@ -48,7 +48,7 @@ def files_of(machine: Machine) -> set[str]:
 
 
 @in_an_emergency
-@follows("backup.md", CHOOSE, RESTORE)
+@follows("backup.md", FIND_DATA_DIR, CHOOSE, RESTORE)
 def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     site: Site, reader: Reader
 ) -> None:
@@ -65,7 +65,6 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     choose(reader, a, highest)
     reader.run(stop, a, b, c)
     assert "30s" in reader.run(restore, a)
-    reader.run(start, a)
     assert site.is_paused("forgotten")
     reader.admin(a, "status")
     reader.run(start, b, c)
@@ -102,6 +101,7 @@ def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: 
     chosen = dry_run(reader, machines)
     choose(reader, chosen, highest, grace="0s")
     reader.run(recover, chosen)
+    join = join.replace(c.host, chosen.host)
     reader.run(join, *(each for each in machines if each is not chosen))
     assert pause_s(site) == 0
     assert site.take("free") > highest
@@ -210,7 +210,7 @@ def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
         old.boot()
         eventually(lambda old=old: "is stopped" in old.log, "the old node refuses to start")
     reader.run(undo, a, b)
-    reader.run(join, c)
+    reader.run(join.replace(c.host, a.host), c)
     assert site.is_refused("held")
     site.take()
     site.restore_beside(c)
