@@ -11,13 +11,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from ticketing_server.admin.cli.errors import DIRECTORY, USAGE
+from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE
 
 from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP, files, state_of, unpack
 from tests.programs.admin_tool import command, output, refusal
 from tests.programs.marks import both_tools, starts_none
 from tests.programs.refusals import strace
+from tests.programs.small_disks import small_disk
 
 pytestmark = [both_tools, starts_none]
 NODE = "0985f19c/cluster/1"
@@ -97,6 +98,15 @@ def test_a_compressed_backup_is_named_as_such(tmp_path: Path) -> None:
             f"--snapshot: {str(file)!a} is compressed; unpack it first with `{name} -d`"
         )
     assert not data.exists()
+
+
+@pytest.mark.slow
+def test_a_disk_without_inodes_is_named_as_such(tmp_path: Path) -> None:
+    with small_disk(tmp_path / "disk", 64, files=3) as disk:
+        words = [*disk.prefix, *command(), *RESTORE, "--data-dir", tmp_path / "disk/data"]
+        done = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
+    assert done.returncode == DISK
+    assert "no free inodes" in done.stderr
 
 
 def test_an_empty_variable_is_not_the_current_directory(

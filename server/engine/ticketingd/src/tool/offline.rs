@@ -29,7 +29,7 @@ use super::text::{indented, quoted};
 use crate::driver::open_node::{lock, open_store, untouched};
 use crate::driver::system::random;
 use crate::settings::as_written::for_shell;
-use crate::settings::permissions::{directory_problem, unreadable};
+use crate::settings::permissions::{directory_problem, inode_hint, unreadable};
 use crate::settings::values::show_duration;
 
 /// No real cluster reaches this term.
@@ -338,7 +338,7 @@ fn keep_owner(path: &Path) -> io::Result<()> {
 }
 
 fn cause(path: &Path, error: &io::Error) -> String {
-    directory_problem(path, error).unwrap_or_else(|| explain(error))
+    directory_problem(path, error).unwrap_or_else(|| explain(error) + inode_hint(path, error))
 }
 
 /// Return how a command fails after an error in the data directory at `path`.

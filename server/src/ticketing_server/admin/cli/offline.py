@@ -29,7 +29,7 @@ from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
 from ticketing_server.raft.messages import Snapshot
 from ticketing_server.raft.state import Restored
 from ticketing_server.settings import hints
-from ticketing_server.settings.permissions import directory_problem, unreadable
+from ticketing_server.settings.permissions import directory_problem, inode_hint, unreadable
 from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import NAME as IDENTITY
@@ -280,7 +280,7 @@ def explaining_errors(path: Path) -> Iterator[None]:
     except UnusableDirectory as error:
         raise AdminError(str(error), DIRECTORY) from None
     except OSError as error:
-        cause = directory_problem(path, error) or error.strerror
+        cause = directory_problem(path, error) or f"{error.strerror}{inode_hint(path, error)}"
         raise AdminError(
             f"data directory {str(path)!a} can't be read or written: {cause}", DISK
         ) from None
