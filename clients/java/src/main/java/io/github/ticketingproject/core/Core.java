@@ -155,7 +155,6 @@ public final class Core {
     public void stalled(long stallNs, long nowNs) {
         long lostNs = stalls.add(stallNs, nowNs);
         opening.stalled(lostNs);
-        ending.stalled(lostNs);
         link.stalled(lostNs, nowNs);
         deadlines.postpone(scout, lostNs);
     }

@@ -18,18 +18,11 @@ import java.util.TreeMap;
 /** Handles cancellation, timeouts and client shutdown. Also tracks the shutdown deadline. */
 final class Ending extends Alarm {
     private static final Failure CLOSED = new Failure(Kind.CLOSED, "the client is closed");
-    private static final long CLOSE_TIMEOUT_NS = CLIENT_CLOSE_TIMEOUT_MS * NS_PER_MS;
-    private static final long CLOSE_TOTAL_NS = 5 * CLOSE_TIMEOUT_NS;
-
-    /** A close waits in short ticks, because only a late timer shows a stall. */
-    private static final long CLOSE_TICK_NS = 50 * NS_PER_MS;
 
     private final Core core;
     private List<Call> closing = new ArrayList<>();
     private boolean isClosing;
-    private long closeCalledNs;
-    private long closeEndNs;
-    private int closeFailedRounds;
+    private CloseTimer closeTimer;
     private Failure closedBecause;
 
     Ending(Core core) {
@@ -119,34 +112,19 @@ final class Ending extends Alarm {
         }
     }
 
-    /**
-     * Prolongs a close until stalls have doubled its time, and then up to its total unless a round
-     * has failed. The first round doesn't count, because it may have begun before the close.
-     */
-    void stalled(long lostNs) {
-        if (!isClosing) {
-            return;
-        }
-        long limitNs = closeCalledNs + CLOSE_TOTAL_NS;
-        if (closeEndNs < closeCalledNs + 2 * CLOSE_TIMEOUT_NS) {
-            closeEndNs += lostNs;
-        } else if (closeFailedRounds < 2 && closeEndNs < limitNs) {
-            closeEndNs = Math.min(closeEndNs + lostNs, limitNs);
-        }
-    }
-
     void roundFailed() {
         if (isClosing) {
-            closeFailedRounds++;
+            closeTimer.roundFailed();
         }
     }
 
     /** Ends a close whose time is up, or sets its next tick. */
     void tickClose(long nowNs) {
-        if (nowNs >= closeEndNs) {
+        long nextNs = closeTimer.tick(nowNs);
+        if (nextNs == NEVER) {
             finishClose(nowNs);
         } else {
-            core.deadlines.set(this, Math.min(nowNs + CLOSE_TICK_NS, closeEndNs));
+            core.deadlines.set(this, nextNs);
         }
     }
 
@@ -260,13 +238,12 @@ final class Ending extends Alarm {
         if (isClosing) {
             return;
         }
+        closeTimer = new CloseTimer(nowNs);
         closedBecause = CLOSED;
         isClosing = true;
         core.opening.settle(CLOSED);
         writeOff(nowNs);
         core.hurry(nowNs);
-        closeCalledNs = nowNs;
-        closeEndNs = nowNs + CLOSE_TIMEOUT_NS;
         tickClose(nowNs);
         finishCloseIfAnswered(nowNs);
     }

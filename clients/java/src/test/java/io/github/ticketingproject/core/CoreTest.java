@@ -152,9 +152,9 @@ class CoreTest {
         rig.core.close(closed, rig.nowNs);
         assertEquals(List.of(LostReason.CLOSED), heard); // REQ-SHUT-LOST
         assertEquals(List.of("C 3 1 waits", "R 4 7 k"), rig.sent());
-        rig.pass(999);
+        rig.run(999);
         assertFalse(closed.isSettled);
-        rig.pass(1);
+        rig.run(1);
         assertTrue(closed.isSettled);
         assertTrue(rig.effects.contains("closed"));
     }
@@ -164,7 +164,7 @@ class CoreTest {
     void closeReconnectsAtOnceToRelease() {
         rig.held(null);
         rig.loseConnection();
-        rig.pass(100);
+        rig.run(100);
         rig.loseConnection();
         int before = rig.attempts().size();
         Outcome closed = new Outcome();
@@ -174,7 +174,7 @@ class CoreTest {
         List<String> sent = rig.sent();
         assertTrue(sent.size() == 1 && sent.get(0).matches("R \\d+ 7 k"), sent.toString());
         assertFalse(closed.isSettled);
-        rig.pass(1_000);
+        rig.run(1_000);
         assertTrue(closed.isSettled);
     }
 

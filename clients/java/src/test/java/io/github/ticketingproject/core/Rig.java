@@ -167,6 +167,15 @@ final class Rig implements Effects {
         core.onTime(nowNs);
     }
 
+    /** Like {@link #pass}, but stops at each deadline, so that the core sees no stall. */
+    void run(long ms) {
+        long endNs = nowNs + ms * MS;
+        while (nowNs < endNs) {
+            nowNs = Math.max(nowNs, Math.min(core.nextNs(), endNs));
+            core.onTime(nowNs);
+        }
+    }
+
     void loseConnection() {
         core.disconnected(serial, Failure.ofConnection("gone", null), nowNs);
     }

@@ -149,7 +149,7 @@ class StallTest {
             rig.loseConnection();
             rig.pass(200);
         }
-        for (int i = 0; i < 4; i++) {
+        for (int i = 0; i < 2; i++) {
             stall(500);
         }
         assertTrue(outcome.isSettled);
