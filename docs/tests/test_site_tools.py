@@ -6,11 +6,20 @@ import re
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.adapters.languages import load_languages
 
 from tools import released
 from tools.release.source import REPOSITORY
 from tools.site import chart, links
-from tools.site.markdown import anchors, read, with_address
+from tools.site.markdown import (
+    anchors,
+    read,
+    repository_files,
+    resolve,
+    slug,
+    targets,
+    with_address,
+)
 from tools.site.pages import Pages
 from tools.site.redirects import MOVED
 
@@ -95,10 +104,24 @@ def test_ci_refuses_an_outdated_chart(tmp_path: Path, monkeypatch: pytest.Monkey
     assert path.read_text() == "old"
 
 
+def test_plain_markdown_links_to_what_the_site_shows_in_tabs() -> None:
+    readmes = [language.quickstart for language in load_languages().values()]
+    places = [
+        (page, *found)
+        for page in repository_files("*.md")
+        for found in re.findall(r"(?m)^<!-- each client: (.+) -->\n((?:.+\n)*)", read(page))
+    ]
+    assert places
+    for page, title, paragraph in places:
+        linked = [resolve(page, target) for target in targets(paragraph)]
+        assert linked == [(readme, slug(title)) for readme in readmes]
+
+
 def test_tabs_show_the_example_and_appendices_are_pages() -> None:
     texts = Pages({"Ruby": "clients/ruby/README.md"}).texts
     for line in read("clients/ruby/examples/quickstart/main.rb").splitlines():
         assert line in texts["docs/libraries.md"]
+    assert "go/README.md#first-lock" not in texts["docs/libraries.md"]
     assert "A.1 Handshake" in texts["spec/version-3.md"]
     assert "A.1 Handshake" not in texts["spec/PROTOCOL.md"]
     assert "](../../spec/metrics.md)" in texts["docs/operate/monitoring.md"]

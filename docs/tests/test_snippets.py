@@ -106,6 +106,12 @@ def test_the_python_fake_runs() -> None:
     exec(code, {})
 
 
+def test_the_test_of_two_workers_passes(tmp_path: Path) -> None:
+    (code,) = blocks("docs/libraries.md", "python")
+    (tmp_path / "test_workers.py").write_text(code)
+    assert "1 passed" in shell("pytest test_workers.py", tmp_path)
+
+
 def test_the_c_event_loop_is_cut_from_its_example() -> None:
     """clients/c/tests/sharing_test.cpp runs the example against a server."""
     (loop,) = [one for one in blocks("clients/c/README.md", "c") if "pollfd" in one]

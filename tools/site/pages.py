@@ -21,7 +21,7 @@ APPENDICES = {
     "Appendix B: metrics of a server": ("spec/metrics.md", "Metrics"),
 }
 HIGHLIGHT_MAX_CHARACTERS = 20_000
-_TABS = re.compile(r"^<!-- each client: (.+) -->$", re.MULTILINE)
+_TABS = re.compile(r"^<!-- each client: (.+) -->(?:\n.+)*$", re.MULTILINE)
 
 
 class Pages:
@@ -86,7 +86,10 @@ class Pages:
         return page
 
     def _with_tabs(self, page: str, text: str) -> str:
-        """Replace each `<!-- each client: TITLE -->` with that section of every client's README."""
+        """Replace each `<!-- each client: TITLE -->` with that section of every client's README.
+
+        The paragraph below the comment goes too. It links to those sections, for plain Markdown.
+        """
 
         def tab(language: str, readme: str, title: str) -> str:
             body = markdown.section(read(readme), title).partition("\n### ")[0]

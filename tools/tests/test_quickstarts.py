@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,7 @@ from tools.quickstart import (
 from tools.site.markdown import section
 
 LANGUAGES = load_languages()
+PROJECTS = tomllib.loads(Path(__file__).with_name("readme_projects.toml").read_text("utf-8"))
 NOBODY = "127.0.0.1:1"
 A_SENTENCE = rf"(?m)^[^{{}}]*{NOBODY}[^{{}}]*$"
 """Matches a readable error message that mentions the unreachable server's address.
@@ -133,6 +135,67 @@ def test_the_quickstart_of_a_language(name: str, clone: Path, home: Path) -> Non
     environment["TICKETING_URL"] = f"ticketing://{NOBODY}"
     with pytest.raises(CommandFailed, match=A_SENTENCE):
         run([quickstart.program], folder, environment)
+    # These share the project, because a new one would download and build everything again.
+    check_a_secret_without_a_locale(name, quickstart.program, folder, environment)
+    check_an_outage(name, page, folder, environment)
+    check_the_build_of_a_team(name, page, clone, folder, environment)
+
+
+def check_a_secret_without_a_locale(
+    name: str, program: str, folder: Path, environment: dict[str, str]
+) -> None:
+    (file := folder.with_name("secret")).write_text("0123456789abcdefü", "utf-8")
+    script = f'unset LANG "${{!LC_@}}"; export TICKETING_SECRET=$(cat {file})\n{program}'
+    with ServerProcess(secret_file=str(file)) as server:
+        environment = environment | {"TICKETING_URL": server.url}
+        if name == "java":
+            with pytest.raises(CommandFailed, match="couldn't decode the secret"):
+                run([script], folder, environment)
+        else:
+            assert "I hold" in run([script], folder, environment)
+
+
+def check_an_outage(name: str, page: str, folder: Path, environment: dict[str, str]) -> None:
+    """Run the page's function for a free key, for a held key, and without a server."""
+    (snippet,) = re.findall(r"```\S+\n(.*?)```", section(page, "Errors"), re.DOTALL)
+    file = folder / PROJECTS[name]["file"]
+    before = file.read_text()
+    file.write_text(PROJECTS[name]["program"].replace("SNIPPET", snippet))
+
+    def outcomes(url: str) -> list[str]:
+        printed = run([read_quickstart(page).program], folder, environment | {"TICKETING_URL": url})
+        return re.findall(r"(?m)(?:^|\[0m)(acquired|skipped|connection)$", printed) or [printed]
+
+    with (
+        ServerProcess() as server,
+        ticketing.sync.connect(server.url) as client,
+        client.acquire("held"),
+    ):
+        assert outcomes(server.url) == ["acquired", "skipped"]
+    assert outcomes(f"ticketing://{NOBODY}") == ["connection"]
+    file.write_text(before)
+
+
+def check_the_build_of_a_team(
+    name: str, page: str, clone: Path, folder: Path, environment: dict[str, str]
+) -> None:
+    """Follow the page with a folder in place of the team's servers, and run without the clone."""
+    mirrors = clone.with_name("mirrors")
+    subprocess.run(["git", "clone", "-q", "--bare", clone, mirrors / "ticketing.git"], check=True)
+    steps = section(page, "In a team's build")
+    host = "localhost" if name == "python" else ""  # Older pips refuse a URL without a host.
+    steps = re.sub(r"https://\w+\.example\.com", f"file://{host}{mirrors}", steps)
+    script = [
+        f"clone={clone} mirrors={mirrors.as_uri()}/",
+        PROJECTS[name]["uninstall"],
+        *read_quickstart(f"{steps}\n```text\n```\n").terminals,
+        f"mv {clone} {clone}-gone",
+        PROJECTS[name]["colleague"],
+        read_quickstart(page).program,
+    ]
+    with ServerProcess() as server:
+        printed = run(["\n".join(script)], folder, environment | {"TICKETING_URL": server.url})
+    assert matches("I hold printers with token 1", printed), printed
 
 
 def commands_of_the_main_page() -> list[str]:
