@@ -60,12 +60,15 @@ def test_a_new_cluster_survives_a_reboot_a_power_cut_and_a_restore_onto_a_mounte
 
     a.run(*blocks("backup.md#take-a-backup"))
     stop, restore, start = blocks("backup.md#restore-a-backup")
-    on_each(machines, lambda machine: machine.run(stop))
-    a.run("mkfs.ext4 -q /dev/vdb; mount /dev/vdb /var/lib/ticketing")
-    assert "restored: 4 tickets" in a.run(choose_grace_and_token(tokens[-1]) + restore)
-    on_each(machines, lambda machine: machine.run(start))
+    (find,) = blocks("backup.md#find-the-data-directory")
+    on_each(machines, lambda machine: machine.run(find + stop))
+    a.run(*blocks("nodes.md#use-another-data-directory"))
+    edit(a, data_dir="/srv/locks")
+    a.run("mkfs.ext4 -q /dev/vdb; mount /dev/vdb /srv/locks")
+    assert "restored: 4 tickets" in a.run(find + choose_grace_and_token(tokens[-1]) + restore)
+    on_each([b, c], lambda machine: machine.run(start))
     tokens.append(client.take("fifth"))
     assert tokens == sorted(set(tokens))
     for key in ("first", "second", "third", "fourth"):
         client.expect_held(key)
-    assert a.run("findmnt -no SOURCE --target /var/lib/ticketing/identity") == "/dev/vdb"
+    assert a.run("findmnt -no SOURCE --target /srv/locks/identity") == "/dev/vdb"

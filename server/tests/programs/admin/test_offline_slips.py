@@ -116,3 +116,9 @@ def test_an_empty_variable_is_not_the_current_directory(
     for words in (RESTORE, ["recover", "--yes"], ["grow"], ["set-aside", "--yes"]):
         assert "--data-dir: must be a path" in refusal(USAGE, *words, "--data-dir", "")
     assert not files(tmp_path)
+
+
+@pytest.mark.parametrize("words", [["recover"], ["grow"], ["set-aside", "--yes"], RESTORE])
+def test_a_dangling_link_is_named(words: list[str], tmp_path: Path) -> None:
+    (tmp_path / "data").symlink_to("unmounted")
+    assert "is a link to unmounted" in refusal(DIRECTORY, *words, f"--data-dir={tmp_path}/data")

@@ -29,7 +29,7 @@ use super::text::{indented, quoted};
 use crate::driver::open_node::{lock, open_store, untouched};
 use crate::driver::system::random;
 use crate::settings::as_written::for_shell;
-use crate::settings::permissions::{directory_problem, inode_hint, unreadable};
+use crate::settings::permissions::{dangling_link, directory_problem, inode_hint, unreadable};
 use crate::settings::values::show_duration;
 
 /// No real cluster reaches this term.
@@ -249,7 +249,8 @@ fn must_exist(path: &Path) -> Result<(), Error> {
 }
 
 pub fn not_a_data_directory(path: &Path) -> Error {
-    Exit::Directory.because(quoted(path) + " is not a data directory; --data-dir must belong to a stopped node")
+    let advice = dangling_link(path).unwrap_or_else(|| "--data-dir must belong to a stopped node".into());
+    Exit::Directory.because(format!("{} is not a data directory; {advice}", quoted(path)))
 }
 
 /// Replay the whole log, including uncommitted entries, and return the resulting state.

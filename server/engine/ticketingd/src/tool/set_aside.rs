@@ -16,12 +16,16 @@ use super::offline::{failure, not_a_data_directory};
 use super::options::Options;
 use super::text::{counted, indented, quoted};
 use crate::driver::disk;
+use crate::settings::permissions::dangling_link;
 
 const NUMBER_DIGITS_MAX: usize = 9;
 
 /// Move a stopped node's files into a new folder two levels below its data directory.
 pub fn set_aside(options: &Options) -> Result<String, Error> {
     let path = &options.data_dir;
+    if dangling_link(path).is_some() {
+        return Err(not_a_data_directory(path));
+    }
     if !path.try_exists().map_err(|error| failure(path, error))? {
         return Ok(report(options, None, &[]));
     }

@@ -29,7 +29,12 @@ from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
 from ticketing_server.raft.messages import Snapshot
 from ticketing_server.raft.state import Restored
 from ticketing_server.settings import hints
-from ticketing_server.settings.permissions import directory_problem, inode_hint, unreadable
+from ticketing_server.settings.permissions import (
+    dangling_link,
+    directory_problem,
+    inode_hint,
+    unreadable,
+)
 from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import NAME as IDENTITY
@@ -146,16 +151,19 @@ def grow(options: Namespace) -> str:
     return _report("grown", founded._replace(is_complete=True), path, is_json=options.json)
 
 
+def not_a_data_directory(path: Path) -> AdminError:
+    """Return the error for a path that has no node's files."""
+    advice = dangling_link(path) or "--data-dir must belong to a stopped node"
+    return AdminError(f"{str(path)!a} is not a data directory; {advice}", DIRECTORY)
+
+
 def _must_exist(path: Path) -> None:
     if os.path.lexists(path / SETTING_ASIDE_FILE):
         return  # Opening the directory gives the cause.
     try:
         (path / IDENTITY).stat()
     except (FileNotFoundError, NotADirectoryError):
-        raise AdminError(
-            f"{str(path)!a} is not a data directory; --data-dir must belong to a stopped node",
-            DIRECTORY,
-        ) from None
+        raise not_a_data_directory(path) from None
     except OSError as error:
         cause = directory_problem(path, error) or error.strerror
         raise AdminError(

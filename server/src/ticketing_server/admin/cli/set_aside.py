@@ -14,11 +14,12 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from ticketing_server.admin.cli.errors import DIRECTORY, USAGE, AdminError
-from ticketing_server.admin.cli.offline import explaining_errors
+from ticketing_server.admin.cli.offline import explaining_errors, not_a_data_directory
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.syncing import sync_all
 from ticketing_server.driver.log import readable
 from ticketing_server.protocol import formats_gen as formats
+from ticketing_server.settings.permissions import dangling_link
 from ticketing_server.storage import stop_files
 
 _MARK = formats.SETTING_ASIDE_FILE
@@ -28,6 +29,8 @@ _NUMBER_DIGITS_MAX = 9
 def set_aside(options: Namespace) -> str:
     """Move a stopped node's files into a new folder two levels below its data directory."""
     path: Path = options.data_dir
+    if dangling_link(path):
+        raise not_a_data_directory(path)
     with explaining_errors(path):
         try:
             path.stat()
@@ -39,11 +42,7 @@ def set_aside(options: Namespace) -> str:
             if not found:
                 return _report(path, None, [], is_json=options.json)
             if not any(map(_is_of_a_node, found)):
-                raise AdminError(
-                    f"{str(path)!a} is not a data directory; --data-dir must belong to a stopped"
-                    " node",
-                    DIRECTORY,
-                )
+                raise not_a_data_directory(path)
             names = [name for name in found if name != _MARK]
             to = _destination(path, names, is_begun=_MARK in found)
             if not options.yes:
