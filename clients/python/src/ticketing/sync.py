@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import ticketing
 from ticketing._clock import now_ns
 from ticketing._core.arguments import FOREVER, Duration, Forever, check_exclusive
-from ticketing._core.keys import Key
+from ticketing._core.keys import Key as Key
 from ticketing._driver.base import Driver
 from ticketing._driver.runner import Order, Runner, Start, Undo
 from ticketing._host.on_demand import ModuleOnDemand, on_demand
@@ -33,7 +33,8 @@ from ticketing._host.threads import current_owner
 from ticketing._options import Options
 from ticketing._sync_ticket import Ticket
 from ticketing._wire import constants_gen as c
-from ticketing.errors import ClosedError, HeldError
+from ticketing.errors import ClosedError as ClosedError
+from ticketing.errors import HeldError as HeldError
 
 __all__ = [
     "FOREVER",
@@ -49,6 +50,25 @@ __all__ = [
 if TYPE_CHECKING:
     import ssl
 
+    # `as` exports a name for type checkers. In `__all__`, it could shadow one of the program's own.
+    from ticketing import AuthError as AuthError
+    from ticketing import ConnectionFailedError as ConnectionFailedError
+    from ticketing import Event as Event
+    from ticketing import Holder as Holder
+    from ticketing import Inspection as Inspection
+    from ticketing import InvalidArgumentError as InvalidArgumentError
+    from ticketing import LostError as LostError
+    from ticketing import LostReason as LostReason
+    from ticketing import NotHeldError as NotHeldError
+    from ticketing import OverloadedError as OverloadedError
+    from ticketing import ProtocolError as ProtocolError
+    from ticketing import ReplyTimeoutError as ReplyTimeoutError
+    from ticketing import TicketingError as TicketingError
+    from ticketing import WaitTimeoutError as WaitTimeoutError
+    from ticketing import __version__ as __version__
+    from ticketing import errors as errors
+    from ticketing import events as events
+    from ticketing import monotonic as monotonic
     from ticketing._interfaces import SyncClientLike as ClientLike
     from ticketing._interfaces import SyncSharingClientLike as SharingClientLike
     from ticketing._interfaces import SyncTicketLike as TicketLike
@@ -61,6 +81,24 @@ else:
         SharingClientLike="ticketing._interfaces:SyncSharingClientLike",
         TicketLike="ticketing._interfaces:SyncTicketLike",
         TlsOptions="ticketing._tls:TlsOptions",
+        AuthError="ticketing:AuthError",
+        ConnectionFailedError="ticketing:ConnectionFailedError",
+        Event="ticketing:Event",
+        Holder="ticketing:Holder",
+        Inspection="ticketing:Inspection",
+        InvalidArgumentError="ticketing:InvalidArgumentError",
+        LostError="ticketing:LostError",
+        LostReason="ticketing:LostReason",
+        NotHeldError="ticketing:NotHeldError",
+        OverloadedError="ticketing:OverloadedError",
+        ProtocolError="ticketing:ProtocolError",
+        ReplyTimeoutError="ticketing:ReplyTimeoutError",
+        TicketingError="ticketing:TicketingError",
+        WaitTimeoutError="ticketing:WaitTimeoutError",
+        __version__="ticketing:__version__",
+        errors="ticketing:errors",
+        events="ticketing:events",
+        monotonic="ticketing:monotonic",
     )
 
 
