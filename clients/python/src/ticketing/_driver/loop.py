@@ -136,6 +136,7 @@ class LoopDriver(Driver):
 
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
         self.loop = asyncio.get_running_loop()
+        self._loop_shares = any(cls.__module__ in _SHARING_LOOPS for cls in type(self.loop).__mro__)
         self._forked = False
         self._is_stalling = False
         self._on_event = on_event
@@ -338,7 +339,7 @@ class LoopDriver(Driver):
 
     def _read_sockets(self) -> None:
         # A busy loop reads a pong one step late, and the next ping could miss the idle timeout.
-        may_share = self._is_stalling and type(self.loop).__module__ in _SHARING_LOOPS
+        may_share = self._is_stalling and self._loop_shares
         for wire in list(self._wires.values()):
             is_shared = may_share and wire.transport and not wire.transport.is_closing()
             if (is_shared or not wire.is_given) and wire.serial in self._wanted:
