@@ -44,7 +44,7 @@ type core struct {
 	stalledNs int64
 
 	closeAlarm    alarm
-	closeCalledNs int64
+	closeTimer    closeTimer
 	opening       *call
 	openingUntil  int64
 	closing       []*call
@@ -116,7 +116,7 @@ func (c *core) onTime(nowNs int64) {
 		case *scout:
 			due.tryNext(nowNs)
 		case *core:
-			c.finishClose(nowNs)
+			c.tickClose(nowNs)
 		}
 	}
 }
@@ -197,6 +197,7 @@ func (c *core) roundFailed(err *Error, nowNs int64) {
 		return
 	}
 	if c.isClosing {
+		c.closeTimer.failedRounds++
 		if err.Kind == KindAuth {
 			c.finishClose(nowNs)
 		}

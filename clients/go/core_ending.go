@@ -96,14 +96,19 @@ func (c *core) requestDue(r *request, nowNs int64) {
 
 // noReply returns the error for a reply timeout, including the cause if it is known.
 func (c *core) noReply() *Error {
-	bound := time.Duration(c.settings.replyTimeoutNs)
+	why, cause := c.whyUnanswered()
+	return replyTimeout("no answer within %v (%s)", time.Duration(c.settings.replyTimeoutNs), why).from(cause)
+}
+
+// whyUnanswered names the silent server, or says why the client has none.
+func (c *core) whyUnanswered() (text string, cause error) {
 	switch {
 	case c.link.ready():
-		return replyTimeout("no answer within %v (%v)", bound, c.link.endpoint)
+		return c.link.endpoint.String(), nil
 	case c.roundFailure != nil:
-		return replyTimeout("no answer within %v (%s)", bound, c.roundFailure.text).from(c.roundFailure.cause)
+		return c.roundFailure.text, c.roundFailure.cause
 	}
-	return replyTimeout("no answer within %v (no server could be reached)", bound)
+	return "no server could be reached", nil
 }
 
 // endWaitIfOver times out an acquire request whose wait deadline has passed, and reports whether it
@@ -123,7 +128,8 @@ func (c *core) endWaitIfOver(r *request, nowNs int64) bool {
 	if c.settings.observed {
 		c.emit(notify{TimedOut{r.shownKeys, time.Duration(nowNs - r.calledNs)}})
 	}
-	c.giveUp(r, c.waitTimeout(r), nowNs)
+	why, cause := c.whyUnanswered()
+	c.giveUp(r, newError(KindTimeout, "%s: no server answered (%s)", waitEnded(r).text, why).from(cause), nowNs)
 	return true
 }
 
@@ -162,13 +168,21 @@ func (c *core) close(waiting *call, nowNs int64) {
 		return
 	}
 	c.closedBecause = "the client is closed"
-	c.isClosing, c.closeCalledNs = true, nowNs
+	c.isClosing, c.closeTimer = true, newCloseTimer(nowNs)
 	c.settleCall(c.opening, newError(KindClosed, "%s", c.closedBecause))
 	c.opening = nil
 	c.writeOff(nowNs)
-	c.deadlines.set(&c.closeAlarm, c, nowNs+wire.ClientCloseTimeoutMs*nsPerMs)
+	c.tickClose(nowNs)
 	if c.finishCloseIfAnswered(nowNs); c.isClosing {
 		c.link.hurry(nowNs)
+	}
+}
+
+func (c *core) tickClose(nowNs int64) {
+	if c.closeTimer.tick(nowNs) {
+		c.deadlines.set(&c.closeAlarm, c, c.closeTimer.dueNs)
+	} else {
+		c.finishClose(nowNs)
 	}
 }
 

@@ -122,14 +122,10 @@ func (c *core) waitEnded(r *request, nowNs int64) {
 	if c.settings.observed {
 		c.emit(notify{TimedOut{r.shownKeys, time.Duration(nowNs - r.calledNs)}})
 	}
-	c.requests.fail(r, c.waitTimeout(r))
+	c.requests.fail(r, waitEnded(r))
 }
 
-func (c *core) waitTimeout(r *request) *Error {
-	if c.roundFailure != nil {
-		return newError(KindTimeout, "the wait for %s ended after %d ms (%s)", quoted(r.shownKeys), r.waitMs,
-			c.roundFailure.text).from(c.roundFailure.cause)
-	}
+func waitEnded(r *request) *Error {
 	return newError(KindTimeout, "the wait for %s ended after %d ms", quoted(r.shownKeys), r.waitMs)
 }
 

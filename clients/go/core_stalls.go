@@ -1,17 +1,12 @@
 package ticketing
 
-import "github.com/ticketing-project/ticketing/clients/go/internal/wire"
-
 // Timeouts don't count the time in which the client could not run. Leases, renewals and pings count
 // all time, as the server does.
 
-// stalled prolongs every running timeout by lostNs, but Close only until its time has doubled.
+// stalled prolongs every running timeout by lostNs. Close measures its own stalls.
 func (c *core) stalled(lostNs int64) {
 	c.stalledNs += lostNs // Each request catches up when its alarm fires.
 	c.openingUntil += lostNs
-	if c.closeAlarm.dueNs < c.closeCalledNs+2*wire.ClientCloseTimeoutMs*nsPerMs {
-		c.deadlines.postpone(&c.closeAlarm, lostNs)
-	}
 	l := &c.link
 	if l.scout != nil {
 		c.deadlines.postpone(&l.scout.alarm, lostNs)

@@ -56,16 +56,26 @@ func TestAStallEndsALeaseButNotTheConnection(t *testing.T) {
 	}
 }
 
-// REQ-HOST-STALL REQ-SHUT-BOUND
-func TestCloseOutlastsOneStallButNotMany(t *testing.T) {
-	r := readyRig(t)
-	r.hold("k", 600_000, 9)
-	closed := newCall()
-	r.core.close(closed, r.now)
-	r.stall(time.Second)
-	r.waits(closed)
-	r.stall(time.Second)
-	r.succeeded(closed)
+// REQ-HOST-STALL REQ-SHUT-BOUND: the first round began before the call, when the server may have
+// been down.
+func TestStallsProlongCloseUntilARoundOfItsOwnFails(t *testing.T) {
+	for _, c := range []struct{ failedRounds, stallS, stalls int }{{0, 1, 5}, {1, 1, 5}, {2, 1, 2}, {0, 60, 2}} {
+		r := readyRig(t)
+		r.hold("k", 600_000, 9)
+		r.lose()
+		r.backOff()
+		closed := newCall()
+		r.core.close(closed, r.now)
+		for range c.failedRounds {
+			r.backOff()
+			r.lose()
+		}
+		for range c.stalls {
+			r.waits(closed)
+			r.stall(time.Duration(c.stallS) * time.Second)
+		}
+		r.succeeded(closed)
+	}
 }
 
 // REQ-HOST-STALL

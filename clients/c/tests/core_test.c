@@ -88,7 +88,8 @@ static void closing_loses_tickets(void)
         tk_core_close(rig.core, closing, rig.now_ns);
         CHECK(lost->is_done && granted->ticket->reason == TICKETING_LOST_CLOSED);
         CHECK((rig_sent(&rig) != NULL) == releases);
-        rig_wait(&rig, 1000);
+        for (int ms = 0; ms < 1000; ms += 50)
+            rig_wait(&rig, 50);
         rig_free(lost);
         rig_free(closing);
         rig_free(granted);

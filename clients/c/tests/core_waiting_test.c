@@ -162,21 +162,37 @@ static void a_client_that_is_always_late_still_times_out(void)
     rig_end(&rig);
 }
 
-/* REQ-HOST-STALL REQ-SHUT-BOUND */
-static void close_outlasts_one_stall_but_not_many(void)
+/* Returns how long a reconnecting client takes to close if it gets a turn every `step_ms`. */
+static int64_t closing_ms(int failed_rounds, int64_t step_ms)
 {
     struct rig rig;
+    const ticketing_error reset = tk_error(TICKETING_CONNECTION, "reset");
     connect_to(&rig, TICKETING_ROLE_STANDALONE, 3600);
     struct tk_call *waiting = rig_acquire(&rig, "k", 600000, 60000, 0), *closing = rig_call();
     CHECK(rig_sent(&rig));
+    tk_core_disconnected(rig.core, &rig.core->link, &reset, rig.now_ns);
+    rig_wait(&rig, 200);
     tk_core_close(rig.core, closing, rig.now_ns);
-    rig_wait(&rig, 3000);
-    CHECK(!closing->is_done);
-    rig_wait(&rig, 3000);
-    CHECK(closing->is_done);
+    for (int round = 0; round < failed_rounds; round++)
+        tk_core_disconnected(rig.core, &rig.core->link, &reset, rig.now_ns);
+    int64_t ms = 0;
+    for (; !closing->is_done; ms += step_ms)
+        rig_wait(&rig, step_ms);
     rig_free(waiting);
     rig_free(closing);
     rig_end(&rig);
+    return ms;
+}
+
+/* REQ-HOST-STALL REQ-SHUT-BOUND: the first round began before the call, when the server may have been down. */
+static void stalls_prolong_close_until_a_round_of_its_own_fails(void)
+{
+    CHECK(closing_ms(0, 10) == 1000);
+    CHECK(closing_ms(0, 125) == 2500);
+    CHECK(closing_ms(0, 1000) == 5000);
+    CHECK(closing_ms(1, 125) == 2500);
+    CHECK(closing_ms(2, 1000) == 2000);
+    CHECK(closing_ms(0, 60000) == 120000);
 }
 
 /* REQ-HOST-STALL */
@@ -205,7 +221,7 @@ int main(void)
     RUN(a_late_timer_is_excused_once);
     RUN(a_late_client_gets_time_to_finish_what_it_began);
     RUN(a_client_that_is_always_late_still_times_out);
-    RUN(close_outlasts_one_stall_but_not_many);
+    RUN(stalls_prolong_close_until_a_round_of_its_own_fails);
     RUN(an_attempt_that_the_server_ends_during_a_stall_is_repeated_once);
     return 0;
 }

@@ -27,7 +27,8 @@ void rig_end(struct rig *rig)
 {
     struct tk_call *closing = rig_call();
     tk_core_close(rig->core, closing, rig->now_ns);
-    rig_wait(rig, 1000);
+    for (int ms = 0; ms < 1000; ms += 50)
+        rig_wait(rig, 50);
     CHECK(closing->is_done && rig->core->is_closed);
     rig_free(closing);
     CHECK(tk_list_is_empty(&rig->core->unanswered) && rig->core->deadlines.count == 0);

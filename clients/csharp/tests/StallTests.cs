@@ -105,13 +105,25 @@ namespace Ticketing.Tests
             Assert.Equal("release 2", rig.SentText());
         }
 
-        // REQ-SHUT-BOUND
-        [Fact]
-        public void CloseEndsInAProgramThatStallsAgainAndAgain()
+        // REQ-SHUT-BOUND: the first round began before the call, when the server may have been down.
+        [Theory]
+        [InlineData(0, 1000, 5)]
+        [InlineData(1, 1000, 5)]
+        [InlineData(2, 1000, 2)]
+        [InlineData(0, 60_000, 2)]
+        public void StallsProlongCloseUntilARoundOfItsOwnFails(int failedRounds, int stallMs, int stalls)
         {
             var (rig, closed) = ClosingWithoutAServer();
-            for (var i = 0; i < 3; i++)
-                rig.Stall(1000, lateMs: 990);
+            for (var i = 0; i < failedRounds; i++)
+            {
+                rig.Lose();
+                rig.Pass(200);
+            }
+            for (var i = 0; i < stalls; i++)
+            {
+                Assert.False(closed.Task.IsCompleted);
+                rig.Stall(stallMs, lateMs: stallMs);
+            }
             Assert.True(closed.Task.IsCompleted);
         }
 
@@ -120,6 +132,7 @@ namespace Ticketing.Tests
             var (rig, closed) = (new Rig(), new Call());
             rig.Held("k", 7);
             rig.Lose();
+            rig.Pass(200);
             rig.Core.Close(closed, rig.NowNs);
             return (rig, closed);
         }

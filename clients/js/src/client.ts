@@ -223,6 +223,7 @@ export class Client implements ClientLike, Inspector {
    * Cancels pending requests, releases held tickets and closes the connection.
    *
    * Reconnects if necessary, but takes about a second at most, even if the server is unreachable.
+   * If the program keeps blocking the event loop, it can take five seconds, or five long steps.
    * Pending calls fail with ClosedError, and tickets that are still held are marked as lost. With
    * `releaseOnClose: false`, the server keeps these tickets until their leases expire. Safe to call
    * more than once.

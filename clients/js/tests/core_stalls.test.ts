@@ -44,16 +44,30 @@ test("REQ-HOST-STALL: a stall lengthens only the timeouts that it interrupts", (
   assert.deepEqual([earlier.outcome.kind, later.outcome.kind], ["timeout", "timeout"]);
 });
 
-test("REQ-SHUT-BOUND: a close allows for four stalls, and no more", () => {
-  const rig = new Rig().ready();
-  rig.hold();
-  const closed = rig.close();
-  for (let stalls = 0; stalls < 5; stalls += 1) {
-    assert.equal(closed.done, false);
-    rig.stall(1000);
-  }
-  assert.equal(closed.done, true);
-});
+// The first round began before the call, when the server may have been down.
+for (const [failedRounds, stallMs, stalls] of [
+  [0, 250, 20],
+  [1, 500, 10],
+  [2, 500, 4],
+  [0, 2000, 5],
+]) {
+  test(`REQ-SHUT-BOUND: a close with ${failedRounds} failed rounds and stalls of ${stallMs} ms`, () => {
+    const rig = new Rig().ready();
+    rig.hold();
+    rig.lose();
+    rig.untilConnecting();
+    const closed = rig.close();
+    for (let round = 0; round < failedRounds; round += 1) {
+      rig.untilConnecting();
+      rig.lose();
+    }
+    for (let stall = 0; stall < stalls; stall += 1) {
+      assert.equal(closed.done, false);
+      rig.stall(stallMs);
+    }
+    assert.equal(closed.done, true);
+  });
+}
 
 test("REQ-HOST-EXPIRED: a lease counts a stall", () => {
   const rig = new Rig().ready();

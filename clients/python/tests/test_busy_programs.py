@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
 import ticketing
 from conftest import UNIT
 from programs import run_program
-from ticketing_server.testing import Certificates, ServerProcess, make_certificates
+from ticketing_server.testing import Certificates, ServerProcess, free_ports, make_certificates
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +43,10 @@ def _authority(certificates: Certificates, monkeypatch: pytest.MonkeyPatch) -> N
 
 @pytest.fixture(params=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Callable[..., Any]:
-    return pytest.importorskip(request.param).run  # type: ignore[no-any-return]
+    if request.param != "uvloop subclass":
+        return pytest.importorskip(request.param).run  # type: ignore[no-any-return]
+    uvloop = pytest.importorskip("uvloop")
+    return partial(uvloop.run, loop_factory=type("OwnLoop", (uvloop.Loop,), {}))
 
 
 async def step(seconds: float) -> None:
@@ -68,6 +73,7 @@ def test_a_job_that_works_in_blocking_steps_keeps_its_connection(
     assert "disconnected" not in events
 
 
+@pytest.mark.parametrize("run", ["asyncio", "uvloop", "uvloop subclass"], indirect=True)
 def test_a_job_that_works_in_long_steps_keeps_its_lock(run: Callable[..., Any]) -> None:
     """REQ-HOST-TURNS: two steps exceed the idle timeout, so the client may have to reconnect."""
     events: list[str] = []
@@ -97,6 +103,32 @@ def test_a_client_connects_between_blocking_steps(url: str, run: Callable[..., A
         await opening.result().close()
 
     run(main())
+
+
+def test_close_reconnects_and_releases_between_blocking_steps(
+    certificates: Certificates, run: Callable[..., Any], tmp_path: Path
+) -> None:
+    """REQ-SHUT-BOUND REQ-SHUT-OFFLINE"""
+
+    async def main(server: ServerProcess) -> None:
+        url = f"ticketings://127.0.0.1:{server.address[1]}"
+        client = await ticketing.connect(url)
+        ticket = await client.acquire("k", lease=600)
+        server.kill()
+        server.start()
+        closing = asyncio.ensure_future(client.close())
+        while not closing.done():
+            await step(0.4)
+        async with ticketing.connect(url) as other:
+            assert await other.try_acquire(ticket.key)
+
+    with ServerProcess(
+        listen=f"127.0.0.1:{free_ports(1)[0]}",
+        data_dir=str(tmp_path / "data"),
+        tls_cert=str(certificates.server_cert),
+        tls_key=str(certificates.server_key),
+    ) as server:
+        run(main(server))
 
 
 def test_a_try_is_written_and_answered_after_a_blocking_step(

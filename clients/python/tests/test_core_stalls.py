@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+import pytest
 from rig import A, B, Rig
 from ticketing import LostReason
 from ticketing._core.deadlines import NS_PER_S
@@ -70,18 +71,32 @@ def test_close_delivers_its_releases_after_a_stall() -> None:
     rig = Rig().ready(keepalive_s=3600)
     rig.hold()
     closed = rig.close()
-    stall(rig, 3)
+    stall(rig, 60)
     assert (rig.names(), closed.done) == (["release"], False)
 
 
-def test_close_allows_for_stalls_only_once() -> None:
+@pytest.mark.parametrize(
+    ("in_round", "failed_rounds", "seconds"),
+    [(True, 0, 5), (True, 1, 5), (True, 2, 2), (False, 1, 2)],
+)
+def test_stalls_prolong_close_until_a_round_of_its_own_fails(
+    in_round: bool, failed_rounds: int, seconds: int
+) -> None:
     """REQ-SHUT-BOUND"""
     rig = Rig().ready(keepalive_s=3600)
     rig.hold()
+    if in_round:
+        rig.lose()
+        rig.until_connecting()
     closed = rig.close()
-    stall(rig, 1)
-    assert not closed.done
-    stall(rig, 1)
+    if not in_round:
+        rig.lose()
+    for _ in range(failed_rounds):
+        rig.until_connecting()
+        rig.lose()
+    for _ in range(seconds):
+        assert not closed.done
+        stall(rig, 1)
     assert closed.done
 
 

@@ -150,10 +150,11 @@ impl Client {
     /// Cancels pending acquires, releases held tickets, closes the connection and stops the
     /// client's tasks.
     ///
-    /// Closing takes about a second at most, even if the server is unreachable. Pending calls fail
-    /// with `Closed`, and tickets that are still held are marked as lost. If
-    /// [`Builder::release_on_close`] is off, the server keeps these tickets until their leases end.
-    /// This method never fails and is safe to call more than once.
+    /// Closing takes about a second at most, even if the server is unreachable, or about five if
+    /// other tasks keep blocking the runtime. Pending calls fail with `Closed`, and tickets that
+    /// are still held are marked as lost. If [`Builder::release_on_close`] is off, the server keeps
+    /// these tickets until their leases end. This method never fails and is safe to call more than
+    /// once.
     pub async fn close(&self) {
         // Closing can't fail.
         let _ = Calling::new(self.keeper.clone(), Ok(Command::Close)).await;

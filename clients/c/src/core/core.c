@@ -61,13 +61,13 @@ void tk_core_receive(struct tk_core *core, struct tk_link *link, const uint8_t *
     tk_finish_close_if_answered(core, now_ns);
 }
 
-/* Whether an alarm ends a wait for the server, as opposed to a lease, a pause or a silence. */
+/* Whether an alarm ends a wait for the server, as opposed to a lease, a pause, a silence or a tick. */
 static bool is_timeout(struct tk_alarm *alarm, int64_t now_ns)
 {
     if (alarm->owner == TK_OWNER_REQUEST)
         return now_ns >= TK_CONTAINER(alarm, struct tk_request, alarm)->bound_ns;
     if (alarm->owner != TK_OWNER_LINK)
-        return alarm->owner == TK_OWNER_CLOSING;
+        return false;
     enum tk_link_state state = TK_CONTAINER(alarm, struct tk_link, alarm)->state;
     return state >= TK_LINK_RESOLVING && state <= TK_LINK_HELLO_SENT;
 }
@@ -92,7 +92,7 @@ void tk_core_on_time(struct tk_core *core, int64_t now_ns)
             tk_heed(core, &news, now_ns);
             break;
         case TK_OWNER_CLOSING:
-            tk_finish_close(core, now_ns);
+            tk_tick_close(core, now_ns);
             break;
         }
     }
@@ -162,6 +162,8 @@ static void round_failed(struct tk_core *core, const ticketing_error *error, int
            error->text);
     core->round_has_failed = true;
     core->round_failure = *error;
+    if (core->is_closing)
+        core->close_timer.failed_rounds++;
     if (is_auth && core->is_closing) {
         tk_finish_close(core, now_ns);
     } else if (is_auth) {

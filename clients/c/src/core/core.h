@@ -9,6 +9,7 @@
 #ifndef TICKETING_CORE_H
 #define TICKETING_CORE_H
 
+#include "close_timer.h"
 #include "link.h"
 
 #include <string.h>
@@ -188,6 +189,7 @@ struct tk_core {
     struct tk_waits waits;
     struct tk_list done, notices;
     struct tk_alarm close_alarm;
+    struct tk_close_timer close_timer;
     struct tk_call *opening;
     int64_t opening_until_ns;
     struct tk_list closing;
@@ -262,10 +264,11 @@ void tk_give_up(struct tk_core *core, struct tk_request *request, const ticketin
 void tk_fail_if_server_is_too_old(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 void tk_request_due(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 bool tk_end_wait_if_over(struct tk_core *core, struct tk_request *request, int64_t now_ns);
-ticketing_error tk_wait_timeout(const struct tk_core *core, const struct tk_request *request);
+ticketing_error tk_wait_timeout(const struct tk_request *request);
 void tk_refused(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
 void tk_settle_unanswered(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
 void tk_opening_failed(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
+void tk_tick_close(struct tk_core *core, int64_t now_ns);
 void tk_finish_close(struct tk_core *core, int64_t now_ns);
 void tk_finish_close_if_answered(struct tk_core *core, int64_t now_ns);
 void tk_end(struct tk_core *core, const char *because, ticketing_lost_reason reason, int64_t now_ns);

@@ -80,7 +80,7 @@ bool tk_alarm_is_overdue(const struct tk_alarm *alarm, int64_t now_ns) { return 
 
 bool tk_alarm_excuse(struct tk_deadlines *deadlines, struct tk_alarm *alarm, int64_t now_ns)
 {
-    if (!tk_alarm_is_overdue(alarm, now_ns) || alarm->stalls >= (alarm->owner == TK_OWNER_CLOSING ? 1 : EXCUSES_MAX))
+    if (!tk_alarm_is_overdue(alarm, now_ns) || alarm->stalls >= EXCUSES_MAX)
         return false;
     alarm->stalls++;
     tk_alarm_set(deadlines, alarm, alarm->owner, now_ns + tk_earlier(now_ns - alarm->due_ns, EXCUSE_NS_MAX));

@@ -74,14 +74,12 @@ void tk_fail_if_server_is_too_old(struct tk_core *core, struct tk_request *reque
     tk_give_up(core, request, &error, now_ns);
 }
 
-/* Builds the error for a reply timeout, including the cause if known. */
-static ticketing_error no_reply(const struct tk_core *core)
+/* Completes the error for a request without a reply, adding the cause if known. */
+static ticketing_error unanswered(const struct tk_core *core, ticketing_error what)
 {
-    long long bound_ms = core->settings->reply_timeout_ns / TK_NS_PER_MS;
     const char *why = core->round_has_failed ? core->round_failure.text : "no server could be reached";
     struct tk_address address = tk_show(&core->link.endpoint);
-    ticketing_error error = tk_error(TICKETING_CONNECTION, "no answer within %lld ms (%.900s)", bound_ms,
-                                     tk_ready(core) ? address.text : why);
+    ticketing_error error = tk_error(what.status, "%s (%.900s)", what.text, tk_ready(core) ? address.text : why);
     error.system_error = !tk_ready(core) && core->round_has_failed ? core->round_failure.system_error : 0;
     return error;
 }
@@ -102,7 +100,8 @@ void tk_request_due(struct tk_core *core, struct tk_request *request, int64_t no
                    tk_quote(request->keys).text);
         tk_release_ended(request, NULL, now_ns);
     } else if (!tk_is_acquire(request) || request->wait_ms == TICKETING_WAIT_MS_TRY) {
-        ticketing_error error = no_reply(core);
+        long long bound_ms = core->settings->reply_timeout_ns / TK_NS_PER_MS;
+        ticketing_error error = unanswered(core, tk_error(TICKETING_CONNECTION, "no answer within %lld ms", bound_ms));
         tk_give_up(core, request, &error, now_ns);
     } else if (!tk_end_wait_if_over(core, request, now_ns)) {
         tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST,
@@ -110,16 +109,10 @@ void tk_request_due(struct tk_core *core, struct tk_request *request, int64_t no
     }
 }
 
-ticketing_error tk_wait_timeout(const struct tk_core *core, const struct tk_request *request)
+ticketing_error tk_wait_timeout(const struct tk_request *request)
 {
-    struct tk_quoted keys = tk_quote(request->keys);
-    ticketing_error error =
-        core->round_has_failed
-            ? tk_error(TICKETING_TIMEOUT, "the wait for %s ended after %u ms (%.500s)", keys.text, request->wait_ms,
-                       core->round_failure.text)
-            : tk_error(TICKETING_TIMEOUT, "the wait for %s ended after %u ms", keys.text, request->wait_ms);
-    error.system_error = core->round_has_failed ? core->round_failure.system_error : 0;
-    return error;
+    return tk_error(TICKETING_TIMEOUT, "the wait for %s ended after %u ms", tk_quote(request->keys).text,
+                    request->wait_ms);
 }
 
 /*
@@ -136,7 +129,8 @@ bool tk_end_wait_if_over(struct tk_core *core, struct tk_request *request, int64
               (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
                                 .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
               request->keys);
-    ticketing_error error = tk_wait_timeout(core, request);
+    ticketing_error error =
+        unanswered(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", tk_wait_timeout(request).text));
     tk_give_up(core, request, &error, now_ns);
     return true;
 }
@@ -260,11 +254,19 @@ void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns)
     tk_call_end(core, core->opening, NULL, &error);
     core->opening = NULL;
     write_off(core, now_ns);
-    tk_alarm_set(&core->deadlines, &core->close_alarm, TK_OWNER_CLOSING,
-                 now_ns + TICKETING_CLIENT_CLOSE_TIMEOUT_MS * TK_NS_PER_MS);
+    core->close_timer = tk_close_timer_begin(now_ns);
+    tk_tick_close(core, now_ns);
     tk_finish_close_if_answered(core, now_ns);
     if (core->is_closing)
         tk_link_hurry(&core->link, now_ns);
+}
+
+void tk_tick_close(struct tk_core *core, int64_t now_ns)
+{
+    if (tk_close_timer_tick(&core->close_timer, now_ns))
+        tk_alarm_set(&core->deadlines, &core->close_alarm, TK_OWNER_CLOSING, core->close_timer.due_ns);
+    else
+        tk_finish_close(core, now_ns);
 }
 
 void tk_finish_close_if_answered(struct tk_core *core, int64_t now_ns)

@@ -27,8 +27,8 @@ static const char *read_timed_out(struct tk_core *core, const struct tk_reply *r
         return strange;
     if (!request->is_settled) {
         bool is_try = request->wait_ms == TICKETING_WAIT_MS_TRY;
-        ticketing_error error = is_try ? tk_error(TICKETING_HELD, "%s is held", tk_quote(request->keys).text)
-                                       : tk_wait_timeout(core, request);
+        ticketing_error error =
+            is_try ? tk_error(TICKETING_HELD, "%s is held", tk_quote(request->keys).text) : tk_wait_timeout(request);
         if (!is_try)
             tk_notify(core,
                       (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,

@@ -17,12 +17,12 @@ namespace Ticketing.Core
     internal sealed partial class ClientCore
     {
         private readonly Alarm closeAlarm = new Alarm();
+        private readonly CloseTimer closeTimer = new CloseTimer();
         private readonly List<ICall> closing = new List<ICall>();
         private List<Effect> effects = new List<Effect>();
         private ICall? opening;
         private long openingUntilNs;
         private bool isClosing;
-        private long closeCalledNs;
         private string? closedBecause;
         private Exception? closedCause;
         private ulong serials;
@@ -107,7 +107,7 @@ namespace Ticketing.Core
                 else if (due is Scout scout)
                     scout.TryNext(nowNs);
                 else if (due == closeAlarm)
-                    FinishClose(nowNs);
+                    TickClose(nowNs);
                 // Any other deadline belongs to the fake server. It can be ignored here, because the fake
                 // server checks its own deadlines after every call.
             }
@@ -230,6 +230,7 @@ namespace Ticketing.Core
                 Link.Again(nowNs);
             if (isClosing)
             {
+                closeTimer.FailedRounds++;
                 if (isRefused)
                     FinishClose(nowNs);
                 return;

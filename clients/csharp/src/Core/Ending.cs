@@ -69,14 +69,12 @@ namespace Ticketing.Core
         /// <summary>Takes a time in which the client could not run off its timeouts, and leaves time to read what
         /// has arrived. Leases are unaffected.</summary>
         /// <remarks>Each request catches up when its own alarm fires, so the cost doesn't depend on the number of
-        /// calls. A close is prolonged only until stalls have doubled its time.</remarks>
+        /// calls. A close measures its own stalls.</remarks>
         internal void Stalled(long stallNs, long nowNs)
         {
             var lostNs = Stalls.Add(stallNs, nowNs);
             openingUntilNs += lostNs;
             Link.Stalled(lostNs, nowNs);
-            if (closeAlarm.DueNs < closeCalledNs + 2 * ClientCloseTimeoutMs * Time.NsPerMs)
-                Deadlines.Postpone(closeAlarm, lostNs);
         }
 
         private void WarnOfLongWait(Request request, long nowNs)
@@ -105,20 +103,17 @@ namespace Ticketing.Core
                 Deadlines.Set(request, boundNs + ClientWaitOverrunMs * Time.NsPerMs);
         }
 
-        /// <summary>Creates the error for a reply timeout, including the cause if known.</summary>
-        private Failure NoReply()
+        /// <summary>Creates the error for a request without a reply, including the cause if known.</summary>
+        private Failure Unanswered(ErrorKind kind, string text)
         {
             var reason = Link.IsReady ? Link.Endpoint.ToString() : roundFailure?.Text ?? "no server could be reached";
-            var text = $"no answer within {Time.Show(Settings.ReplyTimeoutNs)} ({reason})";
-            return new Failure(ErrorKind.Connection, text, Link.IsReady ? null : roundFailure?.Cause);
+            return new Failure(kind, $"{text} ({reason})", Link.IsReady ? null : roundFailure?.Cause);
         }
 
-        private Failure WaitTimeout(Request request)
-        {
-            var reason = roundFailure == null ? "" : $" ({roundFailure.Text})";
-            var text = $"the wait for {Arguments.Quoted(request.ShownKeys)} ended after {request.WaitMs} ms{reason}";
-            return new Failure(ErrorKind.Timeout, text, roundFailure?.Cause);
-        }
+        private Failure NoReply() => Unanswered(ErrorKind.Connection, $"no answer within {Time.Show(Settings.ReplyTimeoutNs)}");
+
+        private static string WaitEnded(Request request) =>
+            $"the wait for {Arguments.Quoted(request.ShownKeys)} ended after {request.WaitMs} ms";
 
         /// <summary>Times out an acquire request whose deadline has passed. While connected, the client waits
         /// slightly longer, so that the server can report the timeout first.</summary>
@@ -130,7 +125,7 @@ namespace Ticketing.Core
             if (nowNs < Stalls.Prolong(request, request.BoundNs + overrunNs))
                 return false;
             Notify(EventKind.TimedOut, request.ShownKeys, 0, nowNs - request.CalledNs);
-            GiveUp(request, WaitTimeout(request), nowNs);
+            GiveUp(request, Unanswered(ErrorKind.Timeout, $"{WaitEnded(request)}: no server answered"), nowNs);
             return true;
         }
 
@@ -172,8 +167,8 @@ namespace Ticketing.Core
             Settle(opening, null, new Failure(ErrorKind.Closed, closedBecause));
             opening = null;
             WriteOff(nowNs);
-            closeCalledNs = nowNs;
-            Deadlines.Set(closeAlarm, nowNs + ClientCloseTimeoutMs * Time.NsPerMs);
+            closeTimer.Start(nowNs);
+            TickClose(nowNs);
             Hurry(nowNs);
             FinishCloseIfAnswered(nowNs);
         }
@@ -252,6 +247,14 @@ namespace Ticketing.Core
                 return;
             foreach (var end in ends.Values)
                 end();
+        }
+
+        private void TickClose(long nowNs)
+        {
+            if (closeTimer.Tick(nowNs) is long dueNs)
+                Deadlines.Set(closeAlarm, dueNs);
+            else
+                FinishClose(nowNs);
         }
 
         private void FinishCloseIfAnswered(long nowNs)

@@ -131,7 +131,7 @@ export class ClientCore {
       else if (timed instanceof HeldTicket) this.#tickets.extending.due(timed, nowMs);
       else if (timed === this.#link) this.#heed(this.#link.due(nowMs), nowMs);
       else if (timed instanceof Scout) timed.tryNext(nowMs);
-      else this.#ending.finishClose(nowMs);
+      else this.#ending.tickClose(nowMs);
     }
   }
 
@@ -293,6 +293,7 @@ export class ClientCore {
     const isRefused = error instanceof AuthError;
     if (!isRefused) link.again(nowMs);
     if (this.#ending.isClosing) {
+      this.#ending.closeTimer.failedRounds += 1;
       if (isRefused) this.#ending.finishClose(nowMs);
     } else if (!this.#opening.isUnderWay) {
       // Warn only once per outage.

@@ -9,8 +9,6 @@ export const LAST_SLEEP_MS = 125;
 /** An object with a deadline, which may be `NEVER`. */
 export interface Timed {
   dueMs: number;
-  /** How many more times stalls may move the object's timeout. There is no limit by default. */
-  excuses?: number;
   /** Called when a stall has moved the object's timeout by `ms`. */
   postponed?(ms: number): void;
 }
@@ -70,8 +68,7 @@ export class Deadlines {
     while (this.next() <= nowMs && this.#heap.length > 0) {
       const { timed, dueMs, stalledMs } = this.#pop();
       this.set(timed, NEVER);
-      if (stalledMs >= this.stalledMs || timed.excuses === 0) return timed;
-      if (timed.excuses) timed.excuses -= 1;
+      if (stalledMs >= this.stalledMs) return timed;
       const lostMs = this.stalledMs - stalledMs;
       // A timeout that is over even so waits a little longer, so that the socket is read. That wait
       // is not postponed again, or it would never end in a program that is always busy.

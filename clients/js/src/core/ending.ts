@@ -11,7 +11,6 @@ import {
 } from "../errors.js";
 import {
   CLIENT_AUTH_RETRY_MS,
-  CLIENT_CLOSE_TIMEOUT_MS,
   CLIENT_WAIT_OVERRUN_MS,
   OP_ACQUIRE_LIMITED,
   OP_CANCEL,
@@ -22,6 +21,7 @@ import {
 } from "../wire/constants_gen.js";
 import { cancelFrame } from "../wire/frames.js";
 import { SHARING_VERSION } from "../wire/holders.js";
+import { CloseTimer } from "./close_timer.js";
 import { type Deadlines, NEVER } from "./deadlines.js";
 import type { Effects, Waiter } from "./effects.js";
 import type { Link } from "./link.js";
@@ -33,10 +33,9 @@ const UNWANTED = new ClosedError("the caller gave up");
 
 /** Aborts requests, undoes any effect they had on the server, and closes the client. */
 export class Ending {
-  /** The time at which `close` stops waiting for the server's replies. */
+  /** When `close` next checks whether its time is up. */
   dueMs = NEVER;
-  /** A program that always blocks needs this many turns to reconnect and send its releases. */
-  excuses = 4;
+  closeTimer = new CloseTimer(0);
   /** The reason new calls are rejected, or undefined while the client is open. */
   closedBecause: string | undefined;
   /** Whether the client is closing and still waiting for replies. */
@@ -135,13 +134,16 @@ export class Ending {
       this.tickets.releaseEnded(ticket, request, undefined, nowMs);
     } else if (!isAcquire(request.op) || request.waitMs === WAIT_MS_TRY) {
       const seconds = this.settings.replyTimeoutMs / 1000;
-      const { ready, endpoint, failure: cause } = this.link;
-      const where = ready ? endpoint : (cause?.message ?? "no server could be reached");
-      const text = `no answer within ${seconds} s (${where})`;
-      this.giveUp(request, new ReplyTimeoutError(text, { cause }), nowMs);
+      const text = `no answer within ${seconds} s (${this.#whyUnanswered()})`;
+      this.giveUp(request, new ReplyTimeoutError(text, { cause: this.link.failure }), nowMs);
     } else if (!this.endWaitIfOver(request, nowMs)) {
       this.deadlines.setTimeout(request, request.boundMs + CLIENT_WAIT_OVERRUN_MS);
     }
+  }
+
+  #whyUnanswered(): string {
+    const { ready, endpoint, failure } = this.link;
+    return ready ? `${endpoint}` : (failure?.message ?? "no server could be reached");
   }
 
   #warnOfLongWait(request: Request, nowMs: number): void {
@@ -161,7 +163,9 @@ export class Ending {
     if (nowMs < request.boundMs + overrunMs) return false;
     const waitedMs = nowMs - request.calledMs;
     this.effects.notify({ kind: "timed_out", keys: request.shownKeys, waitedMs });
-    const text = `the wait for ${nameOf(request)} ended after ${request.waitMs} ms`;
+    const text =
+      `the wait for ${nameOf(request)} ended after ${request.waitMs} ms:` +
+      ` no server answered (${this.#whyUnanswered()})`;
     this.giveUp(request, new WaitTimeoutError(text, { cause: this.link.failure }), nowMs);
     return true;
   }
@@ -203,7 +207,8 @@ export class Ending {
     this.closedBecause = "the client is closed";
     this.isClosing = true;
     this.#writeOff(nowMs);
-    this.deadlines.setTimeout(this, nowMs + CLIENT_CLOSE_TIMEOUT_MS);
+    this.closeTimer = new CloseTimer(nowMs);
+    this.tickClose(nowMs);
     this.finishCloseIfAnswered(nowMs);
     if (this.isClosing) this.link.hurry(nowMs);
   }
@@ -237,6 +242,13 @@ export class Ending {
       if (end instanceof HeldTicket) this.tickets.release(end, undefined, nowMs);
       else this.#sendCancel(end, nowMs);
     }
+  }
+
+  /** Finishes closing if the time for it is up, or sets the next tick. */
+  tickClose(nowMs: number): void {
+    const dueMs = this.closeTimer.tick(nowMs);
+    if (dueMs === undefined) this.finishClose(nowMs);
+    else this.deadlines.set(this, dueMs);
   }
 
   /** Finishes closing the client, unless it is still expecting replies from the server. */

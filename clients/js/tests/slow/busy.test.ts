@@ -2,12 +2,13 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
 import { connect, createClient, ReplyTimeoutError, type TicketingEvent } from "../../src/index.js";
 import { makeCertificates } from "../certificates.js";
-import { block, LONG_MS, QUIET, Server, UNIT_MS } from "../server.js";
+import { block, LONG_MS, QUIET, run, Server, UNIT_MS, variables } from "../server.js";
 
 const KEEPALIVE_MS = 1000 * Math.ceil(UNIT_MS / 100);
 const server = await Server.start(["--keepalive", `${KEEPALIVE_MS}ms`]);
@@ -100,4 +101,29 @@ test("REQ-HOST-EXPIRED: a ticket is lost at its expiry, although the client had 
   const alive = setInterval(() => {}, LONG_MS);
   t.after(() => clearInterval(alive));
   await lost;
+});
+
+test("REQ-SHUT-BOUND: a close reconnects and releases between blocking steps", async () => {
+  const file = (name: string) => join(server.folder, name);
+  makeCertificates(server.folder);
+  const flags = ["--tls-cert", file("server.pem"), "--tls-key", file("server.key")];
+  flags.push("--data-dir", file("data"));
+  await using durable = await Server.start(flags);
+  using _ = variables({ TICKETING_CA_FILE: file("ca.pem") });
+  // The second ticket tells the test that the first has arrived.
+  const program = `const { existsSync } = await import("node:fs");
+    ${block}
+    globalThis.ticket = await client.acquire("k", { leaseMs: 600_000 });
+    client.acquire("second").catch(() => {});
+    while (!existsSync(${JSON.stringify(file("restarted"))})) block(10);
+    client.close().then(() => process.exit());
+    for (;;) await new Promise(setImmediate).then(() => block(700));`;
+  const ended = run(durable.url, program);
+  await durable.until(({ tickets }) => tickets === 2);
+  await durable.kill();
+  await using restarted = await Server.start([...flags, "--listen", `127.0.0.1:${durable.port}`]);
+  writeFileSync(file("restarted"), "");
+  await ended;
+  await using other = await connect(restarted.url);
+  assert.ok(await other.tryAcquire("k"));
 });

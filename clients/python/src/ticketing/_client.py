@@ -89,10 +89,12 @@ class Client:
     async def close(self) -> None:
         """Abort all pending calls, release all tickets, and close the connection.
 
-        Closing takes about a second at most, even if the server is unreachable. Pending calls fail
-        with ClosedError, and tickets that are still held are marked as lost. It is safe to call
-        this method more than once. The client closes even if you cancel the call. With
-        `release_on_close=False`, the server keeps the tickets until their leases expire.
+        Closing takes about a second at most, even if the server is unreachable, or about five if
+        other tasks keep blocking the event loop.
+
+        Pending calls fail with ClosedError, and tickets that are still held are marked as lost. It
+        is safe to call this method more than once. The client closes even if you cancel the call.
+        With `release_on_close=False`, the server keeps the tickets until their leases expire.
         """
         self._closed = True
         driver = self._driver

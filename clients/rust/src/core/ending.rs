@@ -1,6 +1,7 @@
 //! Handles requests that are cancelled, time out or are still unanswered when the client closes.
 
 use super::arguments::quoted;
+use super::close_timer::CloseTimer;
 use super::deadlines::{Owner, NEVER};
 use super::effects::{Call, Effect, Outcome, Value};
 use super::link::LinkState;
@@ -10,8 +11,8 @@ use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{
-    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_CLOSE_TIMEOUT_MS, CLIENT_WAIT_OVERRUN_MS,
-    OP_ACQUIRE_LIMITED, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
+    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_WAIT_OVERRUN_MS, OP_ACQUIRE_LIMITED, OP_CANCEL,
+    OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
 };
 use crate::wire::requests as frames;
 use crate::wire::SHARING_VERSION;
@@ -174,13 +175,8 @@ impl Core {
             self.release_unanswered(key, now_ns);
         } else if !request.is_acquire() || request.wait_ms == WAIT_MS_TRY {
             let within = duration(self.reply_timeout_ns());
-            let error = match &self.round_failure {
-                Some(cause) => {
-                    Error::no_answer(format!("no answer within {within:?} ({cause})")).because(cause.clone())
-                }
-                None => Error::no_answer(format!("no answer within {within:?} ({})", self.link.address())),
-            };
-            self.give_up(key, error, now_ns);
+            let error = Error::no_answer(format!("no answer within {within:?} ({})", self.why_unanswered()));
+            self.give_up(key, self.because_out_of_reach(error), now_ns);
         } else if !self.end_wait_if_over(key, now_ns) {
             self.set_overrun(key, OVERRUN_NS);
         }
@@ -198,9 +194,13 @@ impl Core {
         if now_ns < self.with_stalls(key, request.bound_ns + overrun_ns) {
             return false;
         }
-        let error = self.tell_timed_out(key, now_ns);
-        self.give_up(key, error, now_ns);
+        let text = format!("{}: no server answered ({})", self.tell_timed_out(key, now_ns), self.why_unanswered());
+        self.give_up(key, self.because_out_of_reach(Error::new(Kind::Timeout, text)), now_ns);
         true
+    }
+
+    fn why_unanswered(&self) -> String {
+        self.round_failure.as_ref().map_or_else(|| self.link.address(), Error::to_string)
     }
 
     /// If no server is reachable, attaches the latest connection failure as the error's cause.
@@ -217,7 +217,7 @@ impl Core {
         let (keys, waited) = (request.shown_keys.clone(), duration(now_ns - request.called_ns));
         let text = format!("the wait for {} ended after {} ms", quoted(&keys), request.wait_ms);
         self.notify(|| Event::TimedOut { keys: keys.to_vec(), waited });
-        self.because_out_of_reach(Error::new(Kind::Timeout, text))
+        Error::new(Kind::Timeout, text)
     }
 
     // Closing the client.
@@ -245,9 +245,15 @@ impl Core {
     }
 
     fn limit_close(&mut self, now_ns: i64) {
-        let timeout_ns = i64::from(CLIENT_CLOSE_TIMEOUT_MS) * NS_PER_MS;
-        self.close_limit_ns = now_ns + 2 * timeout_ns;
-        self.deadlines.set(&mut self.close_alarm, Owner::Close, now_ns + timeout_ns);
+        self.close_timer = CloseTimer::new(now_ns);
+        self.tick_close(now_ns);
+    }
+
+    pub(super) fn tick_close(&mut self, now_ns: i64) {
+        match self.close_timer.tick(now_ns) {
+            Some(due_ns) => self.deadlines.set(&mut self.close_alarm, Owner::Close, due_ns),
+            None => self.finish_close(now_ns),
+        }
     }
 
     /// Marks all tickets as lost and fails pending calls when the client closes. Then queues

@@ -4,6 +4,7 @@
 
 pub(crate) mod arguments;
 mod calls;
+mod close_timer;
 pub(crate) mod deadlines;
 pub(crate) mod effects;
 mod ending;
@@ -116,8 +117,7 @@ pub(crate) struct Core {
     closing: Vec<Call>,
     is_closing: bool,
     close_alarm: Alarm,
-    /// Once `close_alarm` has reached this time, stalls no longer postpone it.
-    close_limit_ns: i64,
+    close_timer: close_timer::CloseTimer,
     /// Whether the end of the runtime closed the client. Tickets may then be dropped later.
     has_exited: bool,
     /// The total time in which the client could not run.
@@ -153,7 +153,7 @@ impl Core {
             closing: Vec::new(),
             is_closing: false,
             close_alarm: Alarm::default(),
-            close_limit_ns: 0,
+            close_timer: close_timer::CloseTimer::new(0),
             has_exited: false,
             stalled_ns: 0,
             closed: None,
@@ -283,7 +283,7 @@ impl Core {
                     self.dispatch(news, now_ns);
                 }
                 Owner::Scout => self.link().scout_next(now_ns),
-                Owner::Close => self.finish_close(now_ns),
+                Owner::Close => self.tick_close(now_ns),
             }
         }
     }

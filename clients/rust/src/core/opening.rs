@@ -51,6 +51,7 @@ impl Core {
     /// retry automatically, or false if it should wait for the program's next call.
     pub(super) fn round_failed(&mut self, error: &Error, now_ns: i64) -> bool {
         if self.is_closing {
+            self.close_timer.failed_rounds += 1;
             if error.kind() == Kind::Auth {
                 self.finish_close(now_ns);
             }

@@ -17,9 +17,6 @@ impl Core {
     pub(crate) fn stalled(&mut self, lost_ns: i64) {
         self.stalled_ns += lost_ns; // Each request catches up when its alarm fires.
         self.opening_until_ns += lost_ns;
-        if self.close_alarm.due_ns() < self.close_limit_ns {
-            self.deadlines.postpone(&mut self.close_alarm, Owner::Close, lost_ns);
-        }
         self.deadlines.postpone(&mut self.link.scout.alarm, Owner::Scout, lost_ns);
         if self.link.is_ready() {
             self.link.silence.stalled(lost_ns);

@@ -185,7 +185,6 @@ class ClientCore:
             timed = self._deadlines.pop_due(now_ns)
             assert timed is not None
             if self._allows_for_stalls(timed) and self._deadlines.catch_up(timed, due_ns, now_ns):
-                self._ending.has_caught_up |= timed is self._ending
                 continue
             if isinstance(timed, Request):
                 self._ending.request_due(timed, now_ns)
@@ -196,14 +195,14 @@ class ClientCore:
             elif isinstance(timed, Scout):
                 timed.try_next(now_ns)
             else:
-                self._ending.finish_close(now_ns)
+                self._ending.tick_close(now_ns)
 
     def _allows_for_stalls(self, timed: Timed) -> bool:
         """Return whether a deadline limits the wait for a server, unlike a lease or a pause."""
         if timed is self._link:
             return self.is_connecting or self._link.awaits_pong
         if timed is self._ending:
-            return not self._ending.has_caught_up
+            return False  # its timer measures stalls itself
         if isinstance(timed, Scout):
             return timed.serial != 0
         return not isinstance(timed, HeldTicket)
@@ -266,6 +265,7 @@ class ClientCore:
             self._link.again(now_ns)
         if self._ending.is_closing:
             self._ending.round_failure = error
+            self._ending.close_timer.rounds_left -= 1
             if refused:
                 self._ending.finish_close(now_ns)
             return

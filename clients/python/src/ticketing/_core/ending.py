@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from ticketing._core.close_timer import CloseTimer
 from ticketing._core.deadlines import NS_PER_MS, NS_PER_S, Deadlines
 from ticketing._core.effects import Closed, Effect, Log, Notify, Settled
 from ticketing._core.extending import Extending
-from ticketing._core.link import Link
+from ticketing._core.link import Link, LinkState
 from ticketing._core.records import (
     ACQUIRES,
     ALWAYS_RESENT,
@@ -64,10 +65,9 @@ class Ending:
         self.offline_ns = 0
         """When the first of the rounds that have failed in a row ended."""
         self.due_ns: int | None = None
-        """The time at which `close` stops waiting for replies."""
+        """When `close` next checks whether its time is up."""
         self.stalled_before_ns = 0
-        self.has_caught_up = False
-        """Whether `close` has allowed for stalls, which it does only once."""
+        self.close_timer = CloseTimer(0)
         self.is_closing = False
         self.closed_because: str | None = None
         self.closed_by: BaseException | None = None
@@ -151,12 +151,14 @@ class Ending:
             self._give_up(request, None, now_ns)
         elif request.op not in ACQUIRES or request.wait_ms == c.WAIT_MS_TRY:
             seconds = (bound_ns - request.called_ns) / NS_PER_S
-            where = self._link.address or self.round_failure or "no server could be reached"
-            error = ReplyTimeoutError(f"no answer within {seconds:g} s ({where})")
+            error = ReplyTimeoutError(f"no answer within {seconds:g} s ({self._why_unanswered()})")
             self._give_up(request, caused_by(error, self.round_failure), now_ns)
         elif not self.end_wait_if_over(request, now_ns):
             overrun_ns = c.CLIENT_WAIT_OVERRUN_MS * NS_PER_MS
             self._deadlines.set(request, bound_ns + overrun_ns)
+
+    def _why_unanswered(self) -> str:
+        return str(self._link.address or self.round_failure or "no server could be reached")
 
     def _warn_of_long_wait(self, request: Request, now_ns: int) -> None:
         waited_s = (now_ns - request.called_ns) / NS_PER_S
@@ -182,6 +184,7 @@ class Ending:
             waited_s = (now_ns - request.called_ns) / NS_PER_S
             self._effects.append(Notify(TimedOut(request.shown_keys, waited_s)))
         text = f"the wait for {name_of(request)} ended after {request.wait_ms} ms"
+        text += f": no server answered ({self._why_unanswered()})"
         self._give_up(request, caused_by(WaitTimeoutError(text), self.round_failure), now_ns)
         return True
 
@@ -256,10 +259,18 @@ class Ending:
         self.closed_because = "the client is closed"
         self.is_closing = True
         self._write_off(now_ns)
-        self._deadlines.set(self, now_ns + c.CLIENT_CLOSE_TIMEOUT_MS * NS_PER_MS)
+        in_round = self._link.state not in (LinkState.IDLE, LinkState.BACKOFF, LinkState.READY)
+        self.close_timer = CloseTimer(now_ns, in_round=in_round)
+        self.tick_close(now_ns)
         self.finish_close_if_answered(now_ns)
         if self.is_closing:
             self._link.hurry(now_ns)
+
+    def tick_close(self, now_ns: int) -> None:
+        """Finish closing if the time for it is up, or set the next tick."""
+        self._deadlines.set(self, self.close_timer.tick(now_ns))
+        if self.due_ns is None:
+            self.finish_close(now_ns)
 
     def _write_off(self, now_ns: int) -> None:
         """Mark all tickets as lost, and fail all pending calls.

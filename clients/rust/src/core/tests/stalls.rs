@@ -51,15 +51,25 @@ fn after_a_stall_the_client_pings_at_once_and_then_judges_the_silence() {
     assert_eq!(rig.disconnects.len(), 1);
 }
 
-/// REQ-HOST-STALL REQ-SHUT-BOUND
+/// REQ-HOST-STALL REQ-SHUT-BOUND: the first round began before the call, when the server may have
+/// been down.
 #[test]
-fn close_outlasts_one_stall_but_not_many() {
-    let (mut rig, _) = Rig::hold(Some(600_000));
-    rig.enter(|core, now_ns| core.close(None, now_ns));
-    rig.stall(1_000);
-    assert!(!rig.core.has_ended());
-    rig.stall(1_000);
-    assert!(rig.core.has_ended());
+fn stalls_prolong_close_until_a_round_of_its_own_fails() {
+    for (failed_rounds, stall_ms, stalls) in [(0, 1_000, 5), (1, 1_000, 5), (2, 1_000, 2), (0, 60_000, 2)] {
+        let (mut rig, _) = Rig::hold(Some(600_000));
+        rig.lose_connection();
+        rig.pass(200);
+        rig.enter(|core, now_ns| core.close(None, now_ns));
+        for _ in 0..failed_rounds {
+            rig.lose_connection();
+            rig.pass(200);
+        }
+        for _ in 0..stalls {
+            assert!(!rig.core.has_ended());
+            rig.stall(stall_ms);
+        }
+        assert!(rig.core.has_ended());
+    }
 }
 
 /// REQ-HOST-EXPIRED
