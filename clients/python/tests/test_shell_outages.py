@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -12,8 +13,17 @@ from typing import Any
 
 import pytest
 from conftest import LONG
+from rig import Rig, S
 from shell import COMMAND, environment, finish, running, wait_until
-from ticketing_server.testing import ServerProcess, ServerThread, free_ports, make_certificates
+from ticketing._cli.holder import OPTIONS
+from ticketing._wire import constants_gen as c
+from ticketing_server.testing import (
+    ServerProcess,
+    ServerThread,
+    free_ports,
+    make_certificates,
+    running_cluster,
+)
 
 OLD, NEW = "the-old-secret-is-long-enough", "the-new-secret-is-long-enough"
 Rotate = Callable[[], None]
@@ -41,6 +51,32 @@ def test_a_wait_that_ends_without_a_server_is_no_conflict(tmp_path: Path) -> Non
     assert done.returncode == 69
     (line,) = done.stderr.splitlines()
     assert "no server could be reached" in line
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "line", ["run k -n --lease 1m -q -E 0 -- true", "inspect k", "bench --duration 0.1"]
+)
+def test_the_command_waits_for_a_relay(line: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        blocked = f"127.0.0.1:{silent.getsockname()[1]}"
+        with running_cluster(secret=OLD, advertise=blocked) as cluster:
+            url = cluster.url.replace(cluster.addresses[cluster.leader(unanimous=True)], blocked)
+            done = finish(url, *line.split(), TICKETING_SECRET=OLD)
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.parametrize(("has_follower", "seconds"), [(False, 3), (True, 12)])
+def test_only_a_follower_prolongs_the_attempts(has_follower: bool, seconds: int) -> None:
+    own = OPTIONS.core_settings()
+    rig = Rig(connect_for_ms=own.connect_for_ms, relay_wait_ms=own.relay_wait_ms).open()
+    began = rig.now
+    if has_follower:
+        rig.ready(role=c.ROLE_FOLLOWER, leader=b"10.0.0.9:7000")
+    while not rig.opened.done:
+        rig.until_connecting()
+        rig.lose()
+    assert seconds - 1.5 <= (rig.now - began) / S <= seconds
 
 
 def test_the_clients_warnings_reach_stderr(server: ServerThread) -> None:

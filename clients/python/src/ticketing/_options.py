@@ -55,6 +55,8 @@ class Options(NamedTuple):
     """See `CoreSettings`. Only the tooz driver sets it."""
     try_timeout_ms: int | None = None
     """See `CoreSettings`. Only the tooz driver sets it."""
+    relay_wait_ms: int = 0
+    """See `CoreSettings`. Only the `ticketing` command sets it."""
 
     def __repr__(self) -> str:
         return "<Options>"  # error reports show variables, so no secret
@@ -128,6 +130,7 @@ class Options(NamedTuple):
             observed=self.on_event is not None,
             fails_offline=self.fails_offline,
             try_timeout_ms=self.try_timeout_ms,
+            relay_wait_ms=self.relay_wait_ms,
         )
 
     def _secret(self) -> tuple[bytes, str, str]:

@@ -12,7 +12,8 @@ from contextlib import suppress
 
 import ticketing
 from ticketing._cli.calls import ending_signals
-from ticketing._cli.outcomes import CONNECT_FOR_S, Exit, report, say, say_warning
+from ticketing._cli.holder import OPTIONS
+from ticketing._cli.outcomes import Exit, report, say, say_warning
 from ticketing._cli.own_keys import needs_prefix, own_key, prefixes_in
 from ticketing._cli.requests import BenchRequest
 from ticketing._host import log
@@ -59,7 +60,7 @@ class _Bench:
     async def run(self) -> None:
         """Connect, run the benchmark for the requested duration, and print the results."""
         request = self._request
-        async with ticketing.connect(connect_for=CONNECT_FOR_S) as client:
+        async with ticketing.Client(OPTIONS) as client:
             # The random name keeps this run's keys from colliding with anyone else's.
             name = f"ticketing-bench/{os.urandom(8).hex()}/"
             prefix = await _prefix(client, name) if request.prefix is None else request.prefix

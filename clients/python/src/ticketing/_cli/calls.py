@@ -13,8 +13,8 @@ from collections.abc import Callable
 from types import FrameType
 
 import ticketing.sync
-from ticketing._cli.holder import connect_within_wait, obtain
-from ticketing._cli.outcomes import CONNECT_FOR_S, Exit, report
+from ticketing._cli.holder import OPTIONS, connect_within_wait, obtain
+from ticketing._cli.outcomes import Exit, report
 from ticketing._cli.requests import (
     AcquireRequest,
     CallRequest,
@@ -62,9 +62,10 @@ def call(request: CallRequest) -> int:
         if isinstance(request, AcquireRequest):
             client, wait = connect_within_wait(request)
             request = request._replace(wait=wait)
+        elif isinstance(request, PingRequest):
+            client = ticketing.sync.connect()
         else:
-            connect_for = 0 if isinstance(request, PingRequest) else CONNECT_FOR_S
-            client = ticketing.sync.connect(connect_for=connect_for)
+            client = ticketing.sync.Client(OPTIONS)
         with client:
             _call(client, request)
     except InterruptedBy as interruption:

@@ -9,10 +9,14 @@ from ticketing._cli.outcomes import CONNECT_FOR_S, say
 from ticketing._cli.requests import AcquireRequest, RunRequest
 from ticketing._clock import monotonic
 from ticketing._core.arguments import wait_ms
+from ticketing._options import Options
 from ticketing._wire import constants_gen as c
 from ticketing.errors import WaitTimeoutError
-from ticketing.sync import FOREVER, Client, Ticket, connect
+from ticketing.sync import FOREVER, Client, Ticket
 
+OPTIONS = Options(connect_for=CONNECT_FOR_S, relay_wait_ms=12_000)
+"""How the subcommands connect. If the leader is silent, a follower relays only after several rounds
+of attempts, and not in the first 5 seconds after a failover."""
 _RELEASE_S = 2.0
 """How many seconds to wait for the reply to a release request."""
 _ANNOUNCE_S = 0.25
@@ -28,7 +32,7 @@ def connect_within_wait(
 ) -> tuple[Client, float | None]:
     """Connect, and return the client and how much of the request's wait is left."""
     if not request.wait:
-        return connect(connect_for=CONNECT_FOR_S, auto_extend=auto_extend), request.wait
+        return Client(OPTIONS._replace(auto_extend=auto_extend)), request.wait
     ends = monotonic() + wait_ms(request.wait) / 1000
     text = f"no server has answered yet; still trying, for {request.wait:g} s in all"
     notice = Timer(CONNECT_FOR_S, say, [text])
@@ -37,7 +41,7 @@ def connect_within_wait(
         notice.start()
     try:
         connect_for = min(max(CONNECT_FOR_S, request.wait + _BACKOFF_S), c.WAIT_MS_MAX // 1000)
-        client = connect(connect_for=connect_for, auto_extend=auto_extend)
+        client = Client(OPTIONS._replace(connect_for=connect_for, auto_extend=auto_extend))
     finally:
         notice.cancel()
     return client, max(_WAIT_MIN_S, ends - monotonic())

@@ -189,6 +189,11 @@ class Link:
             self.state = LinkState.IDLE
             self._deadlines.set(self, until_ns)
 
+    @property
+    def has_met_follower(self) -> bool:
+        """Whether a follower has ever named its leader."""
+        return self._rounds.has_met_follower
+
     def next_round_is_late(self, deadline_ns: int) -> bool:
         """Return whether the next connection attempt is scheduled for after `deadline_ns`."""
         return self.due_ns is not None and self.due_ns > deadline_ns

@@ -19,12 +19,12 @@ class Opening:
         self._link = link
         self._effects = effects
         self._waiter: Any = None
-        self._until_ns = 0
+        self._began_ns = 0
 
     def begin(self, waiter: Any, now_ns: int) -> None:
         """Start connecting. If all endpoints fail, retry until `connect_for` has elapsed."""
         self._waiter = waiter
-        self._until_ns = now_ns + self._settings.connect_for_ms * NS_PER_MS
+        self._began_ns = now_ns
         self._link.start(now_ns)
 
     @property
@@ -34,7 +34,9 @@ class Opening:
 
     def is_over_after(self, error: TicketingError) -> bool:
         """Return whether to give up on the initial connection after this error."""
-        return isinstance(error, AuthError) or self._link.next_round_is_late(self._until_ns)
+        relay_wait_ms = self._settings.relay_wait_ms if self._link.has_met_follower else 0
+        until_ns = self._began_ns + max(self._settings.connect_for_ms, relay_wait_ms) * NS_PER_MS
+        return isinstance(error, AuthError) or self._link.next_round_is_late(until_ns)
 
     def settle(self, error: TicketingError | None = None) -> None:
         """Complete the call that opens the client, if that call is still pending."""

@@ -75,6 +75,8 @@ class Rounds:
         self._failures: dict[Attempt, TicketingError] = {}
         self._extra_rounds = 0
         self._met_follower = False
+        self.has_met_follower = False
+        """Whether a follower has named its leader in any round."""
         self._welcomed = False
         self._retried = False
 
@@ -144,7 +146,7 @@ class Rounds:
 
     def met_follower(self) -> None:
         """Record that a follower named its leader."""
-        self._met_follower = True
+        self._met_follower = self.has_met_follower = True
 
     def timed_out(self, attempt: Attempt) -> None:
         """Record that an attempt used up its time, so that extra rounds don't repeat it."""

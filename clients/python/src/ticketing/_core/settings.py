@@ -36,6 +36,8 @@ class CoreSettings(NamedTuple):
     """Replaces `reply_timeout_ms` for `inspect`, and for an acquire that doesn't wait."""
     secret_source: str = "the option `secret`"
     """Where `secret` came from, as an error says it."""
+    relay_wait_ms: int = 0
+    """Replaces a shorter `connect_for_ms` once a follower has answered."""
 
     def __repr__(self) -> str:
         return f"<CoreSettings of {self.label!r}>"  # error reports show variables, so no secret
