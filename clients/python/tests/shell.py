@@ -15,9 +15,12 @@ from contextlib import contextmanager, suppress
 
 import ticketing.sync
 from conftest import LONG
+from ticketing._cli.signals import IGNORED_BY_PYTHON
 from ticketing_server.driver.environment import clean_environment
 
 COMMAND = (sys.executable, "-m", "ticketing._cli")
+TICKETING = " ".join(COMMAND)
+CTRL_C, CTRL_D, CTRL_Z = "\x03", "\x04", "\x1a"
 
 # Restore the default signal handlers. These signals are ignored if the tests were started in the
 # background or under `nohup`, and `ticketing run` would inherit that setting.
@@ -105,8 +108,15 @@ class Screen:
     def __init__(self, words: Sequence[str], variables: dict[str, str]) -> None:
         self._program, self._terminal = pty.fork()
         if self._program == 0:
+            for number in IGNORED_BY_PYTHON:
+                signal.signal(number, signal.SIG_DFL)
             os.execvpe(words[0], words, variables)
         self._unread = ""
+
+    @property
+    def foreground(self) -> int:
+        """The process group that has the terminal."""
+        return os.tcgetpgrp(self._terminal)
 
     def type(self, text: str) -> None:
         """Type the given text into the terminal."""
@@ -123,10 +133,28 @@ class Screen:
         self._unread = self._unread[found.end() :]
         return found[0]
 
+    def wait_until_idle(self) -> None:
+        """On Linux, wait until all of the terminal's processes have handled their signals."""
+        words = ["ps", "-o", "state=", "-s", str(self._program)]
+        wait_until(lambda: set(subprocess.check_output(words).split()) == {b"S"})
+
     def close(self) -> None:
         """Hang up, as if the terminal window had been closed."""
         os.close(self._terminal)
         os.waitpid(self._program, 0)
+
+
+def open_bash(url: str) -> Screen:
+    """Start an interactive shell in which `ticketing` uses the given server URL."""
+    settings = environment(url, PS1="prompt> ", PS2="", TERM="dumb")
+    screen = Screen(["bash", "--norc", "--noprofile", "-i"], settings)
+    screen.expect("prompt> ")
+    return screen
+
+
+def is_stopped(pid: int) -> bool:
+    """Return whether a process is suspended."""
+    return b"T" in subprocess.check_output(["ps", "-o", "stat=", "-p", str(pid)])
 
 
 def processes() -> list[tuple[int, int, int]]:
@@ -136,6 +164,11 @@ def processes() -> list[tuple[int, int, int]]:
     ).stdout
     rows = re.findall(r"^\s*(\d+)\s+(\d+)\s+(\d+)\s+([^Z\s]\S*)$", table, re.MULTILINE)
     return [(int(pid), int(parent), int(group)) for pid, parent, group, _ in rows]
+
+
+def parent_of(pid: int) -> int:
+    """Return the process id of a process's parent."""
+    return next(parent for found, parent, _ in processes() if found == pid)
 
 
 def is_group_alive(group: int) -> bool:

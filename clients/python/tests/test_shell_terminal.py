@@ -2,24 +2,43 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
-from shell import COMMAND, Screen, environment
+from conftest import UNIT
+from shell import (
+    CTRL_C,
+    CTRL_Z,
+    TICKETING,
+    Screen,
+    is_group_alive,
+    is_stopped,
+    open_bash,
+    parent_of,
+    wait_until,
+)
 from ticketing_server.testing import ServerThread
 
 pytestmark = pytest.mark.skipif(shutil.which("bash") is None, reason="there is no bash")
-TICKETING = " ".join(COMMAND)
-CTRL_C, CTRL_D, CTRL_Z = "\x03", "\x04", "\x1a"
-
-
-def open_bash(url: str) -> Screen:
-    """Start an interactive shell in which `ticketing` uses the given server URL."""
-    settings = environment(url, PS1="prompt> ", PS2="", TERM="dumb")
-    screen = Screen(["bash", "--norc", "--noprofile", "-i"], settings)
-    screen.expect("prompt> ")
-    return screen
+only_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the witness")
+RUN = f"{TICKETING} run k --"
+PROMPT = "sh -c 'echo up $$; read a; echo 1$a; read b; echo 2$b'"
+WRAPPERS = [
+    pytest.param("timeout --foreground 600", id="timeout"),
+    pytest.param(f"{TICKETING} run inner --", id="nested", marks=pytest.mark.slow),
+    pytest.param(
+        "runuser -u root --",
+        id="runuser",
+        marks=pytest.mark.skipif(
+            os.getuid() != 0 or not shutil.which("runuser"), reason="needs root and runuser"
+        ),
+    ),
+]
 
 
 @pytest.fixture
@@ -77,3 +96,157 @@ def test_a_closed_window_ends_the_command(server: ServerThread) -> None:
     assert server.counters().tickets == 1
     screen.close()
     # The `server` fixture checks at teardown that no tickets or waiters remain.
+
+
+def started(screen: Screen) -> int:
+    """Wait for a line such as `up 123`, and return its number."""
+    return int(screen.expect(r"up \d+\r")[3:])
+
+
+@only_linux
+@pytest.mark.parametrize("rest", ["", "| cat"])
+@pytest.mark.parametrize("wrapper", WRAPPERS)
+def test_a_prompt_below_a_wrapper_is_answered(screen: Screen, wrapper: str, rest: str) -> None:
+    screen.type(f"{RUN} {wrapper} {PROMPT} {rest}\n")
+    job = started(screen)
+    screen.type("one\n")
+    screen.expect("1one\r\n")
+    screen.wait_until_idle()  # A resumed runuser resumes its child, which would undo the Ctrl-Z.
+    screen.type(CTRL_Z)
+    screen.expect("(?s)Stopped.*prompt> ")
+    wait_until(lambda: is_stopped(job))  # Until then, its `read` may take a key from the shell.
+    screen.type("fg\n")
+    screen.expect("ticketing[^\n]*\n")
+    screen.type("two\n")
+    screen.expect("(?s)2two\r\n.*prompt> ")
+
+
+@only_linux
+@pytest.mark.parametrize("wrapper", ["", *WRAPPERS])
+def test_a_prompt_in_the_background_waits_for_fg(screen: Screen, wrapper: str) -> None:
+    screen.type(f"set -b; {RUN} {wrapper} {PROMPT} &\n")
+    screen.expect("Stopped[^\n]*\n")
+    screen.type("fg\n")
+    screen.expect("ticketing[^\n]*\n")
+    screen.type("one\ntwo\n")
+    screen.expect("(?s)2two\r\n.*prompt> ")
+
+
+@only_linux
+@pytest.mark.parametrize("wrapper", ["", *WRAPPERS[:2]])
+def test_ctrl_c_at_a_prompt_ends_the_script_and_a_daemon(
+    screen: Screen, tmp_path: Path, wrapper: str
+) -> None:
+    daemon = "setsid sh -c 'echo up $$; exec sleep 600'"
+    (tmp_path / "job").write_text(f"trap 'exit 1' INT; echo asks; read a; {daemon} & read b")
+    screen.type(f"sh -c '{RUN} {wrapper} sh {tmp_path}/job; echo went on'\n")
+    screen.expect("asks\r\n")
+    screen.type("one\n")
+    group = started(screen)
+    screen.type(CTRL_C)
+    assert "went on" not in screen.expect("(?s).*prompt> ")
+    wait_until(lambda: not is_group_alive(group))
+
+
+@only_linux
+def test_ctrl_c_reaches_a_step_in_another_group(screen: Screen, tmp_path: Path) -> None:
+    (tmp_path / "job").write_text("timeout 600 sh -c 'echo up $$; exec sleep 600'; true")
+    screen.type(f"{RUN} bash {tmp_path}/job\n")
+    started(screen)
+    screen.type(CTRL_C)
+    screen.expect("prompt> ")
+
+
+def test_ctrl_c_arrives_once(screen: Screen) -> None:
+    job = (
+        "import os, signal as s; both = {s.SIGINT, s.SIGUSR1};"
+        " s.pthread_sigmask(s.SIG_BLOCK, both); print('up', os.getppid());"
+        " [print('got', s.sigwait(both).name) for _ in both]"
+    )
+    screen.type(f'{RUN} {sys.executable} -c "{job}"\n')
+    keeper = started(screen)
+    screen.type(CTRL_C)
+    screen.expect("got SIGINT")
+    os.kill(parent_of(keeper), signal.SIGUSR1)
+    screen.expect("got SIGUSR1")
+
+
+@pytest.mark.parametrize("name", ["INT", "TERM", "KILL"])
+def test_a_jobs_kill_0_spares_the_script(screen: Screen, name: str) -> None:
+    screen.type(f"sh -c '{RUN} sh -c \"kill -{name} 0\"; echo code $?; read a; echo 1$a'\n")
+    screen.expect(f"code {128 + signal.Signals['SIG' + name]}")
+    screen.type("one\n")
+    screen.expect("1one")
+
+
+@pytest.mark.parametrize("line", ["{} &", "{} </dev/tty &"])
+def test_a_script_keeps_the_terminal_beside_its_job(
+    screen: Screen, tmp_path: Path, line: str
+) -> None:
+    job = line.format(f"{RUN} sh -c 'echo up $$; exec sleep 600'")
+    (tmp_path / "script").write_text(f"{job} read a; read b; echo 2$b; kill 0")
+    screen.type(f"sh {tmp_path}/script\n")
+    started(screen)
+    screen.type("one\ntwo\n")
+    screen.expect("(?s)2two.*prompt> ")
+
+
+@only_linux
+@pytest.mark.parametrize("start", ["cat {} | xargs", "xargs -a {}"])
+def test_ctrl_c_ends_parallel_jobs(screen: Screen, tmp_path: Path, start: str) -> None:
+    (tmp_path / "keys").write_text("a\nb\n")
+    job = f"{TICKETING} run @ -- sh -c 'echo up $$; exec sleep 600'"
+    screen.type(f"{start.format(tmp_path / 'keys')} -P 2 -I @ {job}\n")
+    groups = [started(screen), started(screen)]
+    screen.type(CTRL_C)
+    wait_until(lambda: not any(map(is_group_alive, groups)))
+
+
+@only_linux
+def test_ctrl_c_in_a_locked_shell_spares_its_background_jobs(screen: Screen) -> None:
+    screen.type(f"sh -c 'PS1=in\\> {RUN} bash --norc; echo code $?'\n")
+    screen.expect("in>")
+    screen.type("sleep 600 &\n")
+    screen.expect("in>")
+    screen.wait_until_idle()
+    screen.type(CTRL_C)
+    screen.expect("in>")
+    screen.wait_until_idle()
+    screen.type("kill $!; wait $!; exit $?\n")
+    screen.expect("code 143")
+
+
+@only_linux
+def test_a_job_that_stops_its_whole_group_is_suspended(screen: Screen) -> None:
+    screen.type(f"{RUN} sh -c 'kill -STOP 0; echo up $$'\n")
+    screen.expect("(?s)Stopped.*prompt> ")
+    screen.type("fg\n")
+    started(screen)
+
+
+def test_a_job_that_is_stopped_from_outside_is_resumed_from_outside(screen: Screen) -> None:
+    screen.type(f"{RUN} sh -c 'echo up $$; kill -STOP $$'; echo code $?\n")
+    job = started(screen)
+    wait_until(lambda: is_stopped(job))
+    os.kill(job, signal.SIGCONT)
+    screen.expect("code 0")
+
+
+@pytest.mark.parametrize("victim", ["front", pytest.param("keeper", marks=pytest.mark.slow)])
+def test_the_script_has_the_terminal_after_kill_9(
+    screen: Screen, tmp_path: Path, victim: str
+) -> None:
+    job = f"{TICKETING} run k --lease {2 * UNIT} -- sh -c 'echo up $PPID; exec sleep 600'"
+    (tmp_path / "script").write_text(f"echo up $$; {job}; exec sleep 600")
+    screen.type(f"sh {tmp_path}/script\n")
+    script, keeper = started(screen), started(screen)
+    os.kill(keeper if victim == "keeper" else parent_of(keeper), signal.SIGKILL)
+    wait_until(lambda: screen.foreground == script)
+
+
+def test_kill_ends_a_job_that_is_suspended_at_a_prompt(screen: Screen) -> None:
+    screen.type(f"set -b; {RUN} cat & echo up $!\n")
+    front = started(screen)
+    screen.expect("Stopped")
+    screen.type("kill %1\n")
+    wait_until(lambda: not is_group_alive(front))

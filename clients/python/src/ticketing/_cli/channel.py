@@ -1,4 +1,4 @@
-"""The connection between the two processes of `ticketing run`."""
+"""The connection between two processes of `ticketing run`."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ class Message(enum.IntEnum):
     """To the front: this signal has stopped the command."""
     ENDED = 5
     """To the front: nothing is left to kill. The number is the exit code, or -N for signal N."""
+    WITNESSED = 6
+    """From the witness, through the keeper, to the front: the command's group got this signal."""
 
 
 class Channel:

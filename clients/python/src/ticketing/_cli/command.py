@@ -58,7 +58,7 @@ def _become_command(request: RunRequest, token: bytes) -> NoReturn:
     """Exec the command. On failure, print an error and exit."""
     keys = [key if isinstance(key, bytes) else key.encode() for key in request.keys]
     environment = {
-        **os.environb,
+        **_callers_environment(),
         b"TICKETING_KEY": keys[0],
         b"TICKETING_KEYS": b"\n".join(keys),
         b"TICKETING_TOKEN": token,
@@ -67,19 +67,54 @@ def _become_command(request: RunRequest, token: bytes) -> NoReturn:
     try:
         _execute(request.command, environment)
     except FileNotFoundError:
-        say(f"there is no command {program!r}")
+        say(_why_not_found(program))
         os._exit(Exit.NOT_FOUND)
     except (OSError, ValueError) as error:
         say(f"{program!r} can't be started: {error}")
         os._exit(Exit.CANNOT_START)
 
 
+def _callers_environment() -> dict[bytes, bytes]:
+    """Return the environment without the LC_CTYPE that Python sets in the C locale (PEP 538)."""
+    environment = dict(os.environb)
+    if environment.get(b"LC_CTYPE") in (b"C.UTF-8", b"C.utf8", b"UTF-8"):
+        with suppress(OSError), open("/proc/self/environ", "rb") as file:
+            _, was_set, rest = (b"\0" + file.read()).partition(b"\0LC_CTYPE=")
+            if was_set:
+                environment[b"LC_CTYPE"] = rest.partition(b"\0")[0]
+            else:
+                del environment[b"LC_CTYPE"]
+    return environment
+
+
+def paths_of(program: str) -> list[str]:
+    """Return the paths at which a shell would look for a program."""
+    folders = [""] if "/" in program else os.get_exec_path()
+    return [os.path.join(folder, program) for folder in folders if program]
+
+
+def _why_not_found(program: str) -> str:
+    """Say what is missing. The system reports a missing interpreter like a missing program."""
+    crlf = "has CRLF line ends; convert them to LF, for example with dos2unix"
+    for path in filter(os.path.isfile, paths_of(program)):
+        line = b""
+        with suppress(OSError):
+            line = _first_line(path)
+        if not line.startswith(b"#!") or not (words := line[2:].split()):
+            why = "its loader is missing; it may be built for another system"
+        elif line.endswith(b"\r\n"):
+            why = f"it {crlf}"
+        else:
+            why = f"its interpreter {os.fsdecode(words[0])!r} was not found"
+        return f"{program!r} can't be started: {why}"
+    hint = f": the calling script {crlf}" if program.endswith("\r") else ""
+    return f"there is no command {program!r}{hint}"
+
+
 def _execute(words: tuple[str, ...], environment: dict[bytes, bytes]) -> NoReturn:
     """Search PATH like execvp(3), which runs a script without a `#!` line with /bin/sh."""
-    program = words[0]
-    folders = [""] if "/" in program else os.get_exec_path()
     failure: OSError = FileNotFoundError()
-    for path in (os.path.join(folder, program) for folder in folders if program):
+    for path in paths_of(words[0]):
         try:
             os.execve(path, words, environment)
         except (FileNotFoundError, NotADirectoryError):
@@ -87,12 +122,12 @@ def _execute(words: tuple[str, ...], environment: dict[bytes, bytes]) -> NoRetur
         except PermissionError as error:
             failure = error
         except OSError as error:
-            if error.errno != errno.ENOEXEC or _is_binary(path):
+            if error.errno != errno.ENOEXEC or b"\0" in _first_line(path):
                 raise
             os.execve("/bin/sh", ("sh", "--", path, *words[1:]), environment)
     raise failure
 
 
-def _is_binary(path: str) -> bool:
+def _first_line(path: str) -> bytes:
     with open(path, "rb") as file:
-        return b"\0" in file.readline(256)
+        return file.readline(256)

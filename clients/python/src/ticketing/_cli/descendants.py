@@ -42,6 +42,21 @@ def die_with_parent() -> None:
     _set_process_option(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
+def is_running(leader: int) -> bool:
+    """Return whether a group's leader in this session is known not to be stopped."""
+    with suppress(OSError, ValueError):
+        state, _, group, session = stat_of(leader)[:4]
+        return state in b"RSD" and (int(group), int(session)) == (leader, os.getsid(0))
+    return False
+
+
+def stat_of(pid: int) -> list[bytes]:
+    """Return the fields of /proc/PID/stat, beginning with the state."""
+    with open(f"/proc/{pid}/stat", "rb", buffering=0) as stat:
+        # The process name is in parentheses, and may itself contain any character.
+        return stat.read().rpartition(b")")[2].split()
+
+
 class Descendants:
     """The processes that this process starts from now on, directly or indirectly."""
 
@@ -50,11 +65,11 @@ class Descendants:
         """The command's process group, whose id is also the command's process id."""
         self.exit_code: int | None = None
         """The command's exit code, or -N if signal N killed it. Only its parent learns this."""
-        self._is_subreaper = _set_process_option(_PR_SET_CHILD_SUBREAPER, 1)
+        self.is_subreaper = _set_process_option(_PR_SET_CHILD_SUBREAPER, 1)
         # A shell that replaces itself with `ticketing run` leaves it its own children, such as the
         # `tee` in `2> >(tee log)`.
         self._bystanders: set[int] = set()
-        if self._is_subreaper and _has_children():
+        if self.is_subreaper and _has_children():
             self._bystanders.update(self._find())
 
     def reap(self) -> int:
@@ -74,12 +89,12 @@ class Descendants:
     def are_gone(self) -> bool:
         """Return whether all of the processes have ended."""
         self.reap()
-        if not self._is_subreaper:
+        if not self.is_subreaper:
             return not send_to_group(self.group, 0)
         return not (self._find() if self._bystanders else _has_children())
 
-    def send(self, *numbers: int) -> None:
-        """Send each signal once to every process."""
+    def send(self, *numbers: int, skip_group: bool = False) -> None:
+        """Send each signal once to every process, or only to those outside the command's group."""
         found = self._find()
         groups = set() if found else {self.group}
         singles = []
@@ -90,6 +105,8 @@ class Descendants:
                 groups.add(group)
             else:
                 singles.append(pid)
+        if skip_group:
+            groups.discard(self.group)
         for number in numbers:
             for group in groups:
                 send_to_group(group, number)
@@ -109,7 +126,7 @@ class Descendants:
 
     def _find(self) -> dict[int, tuple[int, int]]:
         """Return the process group and session of each process, by process id."""
-        children = _children_by_parent() if self._is_subreaper else {}
+        children = _children_by_parent() if self.is_subreaper else {}
         found = {}
         parents = [os.getpid()]
         while parents:
@@ -139,8 +156,7 @@ def _children_by_parent() -> dict[int, list[tuple[int, int, int]]]:
     children: dict[int, list[tuple[int, int, int]]] = {}
     for name in filter(str.isdigit, names):
         # The process may end at any moment.
-        with suppress(OSError, ValueError), open(f"/proc/{name}/stat", "rb", buffering=0) as stat:
-            # The process name is in parentheses, and may itself contain any character.
-            parent, group, session = map(int, stat.read().rpartition(b")")[2].split()[1:4])
+        with suppress(OSError, ValueError):
+            parent, group, session = map(int, stat_of(int(name))[1:4])
             children.setdefault(parent, []).append((int(name), group, session))
     return children

@@ -34,15 +34,22 @@ class _Front:
     def __init__(self, request: RunRequest, signals: Signals) -> None:
         self._signals = signals
         self._descendants = Descendants()
+        self._terminal = Terminal(with_witness=self._descendants.is_subreaper)
         self._channel, keepers_end = Channel.pair()
         self._keeper = os.fork()
         if self._keeper == 0:
             signals.reset()
             self._channel.close()
-            _become_keeper(request, keepers_end)
+            _become_keeper(request, keepers_end, self._terminal)
         keepers_end.close()
 
     def run(self) -> int:
+        code = self._wait_and_run()
+        if self._terminal.witness:
+            self._terminal.witness.end()
+        return code
+
+    def _wait_and_run(self) -> int:
         while not self._channel.is_over:
             numbers, message, group = self._signals.wait(self._channel)
             for number in filter(ENDING.__contains__, numbers):
@@ -55,8 +62,9 @@ class _Front:
 
     def _run_command(self, group: int) -> int:
         self._signals.catch(signal.SIGWINCH, signal.SIGTSTP, signal.SIGCONT)
+        terminal = self._terminal
+        terminal.share_with(group)
         self._channel.send(Message.START)
-        terminal = Terminal(group)
         command_code = self._follow(terminal)
         if command_code is not None:
             terminal.take_back()
@@ -81,6 +89,9 @@ class _Front:
                 self._channel.send(Message.SIGNAL, number)
             if message is Message.STOPPED:
                 terminal.command_stopped(sent)
+            elif message is Message.WITNESSED:
+                terminal.group_signalled(sent)
+            terminal.follow_stopped_group()
         return None
 
     def _wait_for_keeper(self) -> int:
@@ -95,7 +106,7 @@ class _Front:
         return _exit_code_of_keeper(os.waitpid(self._keeper, 0)[1])
 
 
-def _become_keeper(request: RunRequest, channel: Channel) -> NoReturn:
+def _become_keeper(request: RunRequest, channel: Channel, terminal: Terminal) -> NoReturn:
     """Turn this forked child into the keeper."""
     code: int = Exit.BUG
     try:
@@ -104,7 +115,7 @@ def _become_keeper(request: RunRequest, channel: Channel) -> NoReturn:
         os.setpgid(0, 0)
         descendants = Descendants()
         command = Command(request, channel)
-        descendants.group = command.pid
+        descendants.group = terminal.group = command.pid
         for number in (signal.SIGTSTP, signal.SIGTTOU):
             signal.signal(number, signal.SIG_IGN)  # A stopped keeper can't renew the lease.
         # If the keeper left stdout open, a program reading the command's output would not see EOF
@@ -117,7 +128,7 @@ def _become_keeper(request: RunRequest, channel: Channel) -> NoReturn:
 
         gc.freeze()  # A collection would copy every page that is shared with the front.
         gc.enable()
-        code = keep(request, channel, command, descendants)
+        code = keep(request, channel, command, descendants, terminal)
     except BaseException:
         sys.excepthook(*sys.exc_info())
     finally:

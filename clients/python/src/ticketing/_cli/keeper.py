@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from ticketing._cli.channel import Channel, Message
@@ -21,6 +21,7 @@ from ticketing._cli.outcomes import Exit, report, say, shown
 from ticketing._cli.requests import RunRequest
 from ticketing._cli.signals import ENDING, TERMINATING, Signals, send_to_group
 from ticketing._cli.stderr import let_go_of_stderr, stderr_in_background
+from ticketing._cli.terminal import Terminal
 from ticketing._clock import monotonic
 from ticketing._wire import constants_gen as c
 from ticketing.errors import LostError, LostReason, TicketingError, WaitTimeoutError
@@ -43,12 +44,18 @@ _SLEEP_S = 1.0
 because timers may stop while the machine is suspended."""
 
 
-def keep(request: RunRequest, channel: Channel, command: Command, descendants: Descendants) -> int:
+def keep(
+    request: RunRequest,
+    channel: Channel,
+    command: Command,
+    descendants: Descendants,
+    terminal: Terminal,
+) -> int:
     """Acquire the key, hold it until the command finishes, and return an exit code."""
     # A blocked write to stderr must not prevent the keeper from ending the command.
     with Signals() as signals, stderr_in_background():
         try:
-            return _Keeper(request, channel, signals, command, descendants).run()
+            return _Keeper(request, channel, signals, command, descendants, terminal).run()
         except BaseException:
             sys.excepthook(*sys.exc_info())
             return Exit.BUG
@@ -62,12 +69,14 @@ class _Keeper:
         signals: Signals,
         command: Command,
         descendants: Descendants,
+        terminal: Terminal,
     ) -> None:
         self._request = request
         self._channel = channel
         self._signals = signals
         self._command = command
         self._descendants = descendants
+        self._terminal = terminal
         self._may_start = False
         self._is_running = False
         self._is_interrupted = False
@@ -128,9 +137,10 @@ class _Keeper:
         elif outcome is Exit.LOST:
             problem = "is lost" if ticket.is_lost else "could not be renewed"
             say(f"the ticket for {shown(self._request.keys)} {problem}: ending the command")
-        code = self._descendants.exit_code
-        has_exited = code is not None and code >= 0 and not self._is_interrupted
-        is_over = (has_exited and outcome is Exit.OK) or self._end_descendants(ticket)
+        if self._has_exited() or self._channel.is_over:
+            self._leave_terminal()  # This may reveal that the command exited because of Ctrl-C.
+        is_over = (self._has_exited() and outcome is Exit.OK) or self._end_descendants(ticket)
+        self._leave_terminal()
         self._is_running = False
         self._channel.send(Message.ENDED, self._descendants.exit_code or 0)
         if not is_over:
@@ -144,6 +154,17 @@ class _Keeper:
                     _release(ticket)
             return Exit.LOST
         return self._release_when_due(ticket, keep_until) or outcome
+
+    def _has_exited(self) -> bool:
+        """Return whether the command has ended on its own, not because of a signal."""
+        code = self._descendants.exit_code
+        return code is not None and code >= 0 and not self._is_interrupted
+
+    def _leave_terminal(self) -> None:
+        """Give the terminal back, and handle the signals that it has sent until then."""
+        self._terminal.take_back()
+        if self._terminal.witness:
+            self._spread(self._terminal.witness.last_reports())
 
     def _start(self, ticket: Ticket) -> bool:
         """Start the command, unless the front is suspended or has given up."""
@@ -233,7 +254,12 @@ class _Keeper:
 
     def _listen(self, seconds: float) -> None:
         """Wait up to `seconds` for a signal, a message or the holder, and handle what arrives."""
-        numbers, message, sent = self._signals.wait(self._channel, min(seconds, _SLEEP_S))
+        witness = self._terminal.witness if self._is_running else None
+        numbers, message, sent = self._signals.wait(
+            self._channel, min(seconds, _SLEEP_S), witness.channel if witness else None
+        )
+        if witness:
+            self._spread(witness.reports())
         if message is Message.START:
             self._may_start = True
         elif message is Message.SIGNAL:
@@ -243,6 +269,14 @@ class _Keeper:
                 self._pass_on(number, from_front=False)
         if stopped_by := self._descendants.reap():
             self._channel.send(Message.STOPPED, stopped_by)
+
+    def _spread(self, numbers: Iterable[int]) -> None:
+        """Pass on signals that only the command's group got, to the front and the other groups."""
+        for number in numbers:
+            self._channel.send(Message.WITNESSED, number)
+            if number in TERMINATING and signal.getsignal(number) is not signal.SIG_IGN:
+                self._is_interrupted = True
+                self._descendants.send(number, skip_group=True)
 
     def _pass_on(self, number: int, *, from_front: bool) -> None:
         if not self._is_running:

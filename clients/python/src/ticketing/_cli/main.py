@@ -22,8 +22,9 @@ from ticketing._host import log
 
 def main(words: Sequence[str] | None = None) -> int:
     """Run the `ticketing` command and return its exit code. `words` defaults to `sys.argv[1:]`."""
+    given = sys.argv[1:] if words is None else words
     try:
-        request = _read(sys.argv[1:] if words is None else words)
+        request = _read(given)
     except UsageError as error:
         say(error)
         return Exit.USAGE
@@ -44,7 +45,9 @@ def main(words: Sequence[str] | None = None) -> int:
         if words is None:
             gc.disable()  # Imports create little garbage. The keeper turns collection on again.
         from ticketing._cli.front import run
+        from ticketing._cli.misplaced import warn_about_programs
 
+        warn_about_programs(given, request)
         code = run(request)
         if words is None and code >= 0:
             os._exit(code)  # Nothing is buffered, and a normal exit costs as much as a start.

@@ -16,6 +16,8 @@ ENDING = (*TERMINATING, signal.SIGUSR1, signal.SIGUSR2)
 """Signals that terminate a process by default."""
 PASSED_ON = frozenset({*ENDING, signal.SIGWINCH, signal.SIGTSTP, signal.SIGCONT})
 """Signals that `ticketing run` forwards to its command."""
+ASKING = (signal.SIGTTIN, signal.SIGTTOU)
+"""Signals that a group gets if one of its processes uses the terminal from the background."""
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 """Signals that Python ignores, but that other programs don't expect to be ignored."""
 _PAUSE_AND_RESUME = bytes([signal.SIGTSTP, signal.SIGCONT])
@@ -85,13 +87,15 @@ class Signals:
             os.write(self._writer, b"\0")
 
     def wait(
-        self, channel: Channel, seconds: float | None = None
+        self, channel: Channel, seconds: float | None = None, also: Channel | None = None
     ) -> tuple[bytes, Message | None, int]:
         """Wait up to `seconds` for signals or a message.
 
         Return the signal numbers in arrival order, the message if there is one, and its number.
+        A message on `also` ends the wait too, but stays unread.
         """
-        sources = [self._reader] if channel.is_over else [self._reader, channel.fileno()]
+        sources = [self._reader]
+        sources += [one.fileno() for one in (channel, also) if one and not one.is_over]
         ready = select.select(sources, [], [], seconds)[0]
         numbers = os.read(self._reader, 4_096) if self._reader in ready else b""
         # SIGCONT can interrupt the handler of the SIGTSTP just before it, and is then noted first.

@@ -2,27 +2,56 @@
 
 The separate group makes it possible to terminate the command along with any processes it has
 started. However, a process outside the foreground group is stopped when it reads from the terminal.
-If this happens to the command, its group becomes the foreground group until the command exits or
-the user presses Ctrl-Z.
+An interactive command therefore gets the terminal at its start. Any other command gets it only when
+it asks, because a pager or the calling script may need it.
 """
 
 from __future__ import annotations
 
 import os
 import signal
+import time
 
-from ticketing._cli.signals import send_to_group
+from ticketing._cli.descendants import is_running
+from ticketing._cli.signals import ASKING, send_to_group
+from ticketing._cli.witness import Witness, repeat_for_own_group
+
+_REACTION_S = 2.0
+"""For how many seconds a signal to the group explains a stop of the command. `su` and `runuser`
+stop themselves with SIGSTOP when their child has stopped."""
 
 
 class Terminal:
-    """Shares this process's controlling terminal, if any, with the command."""
+    """Shares the front's controlling terminal, if any, with the command."""
 
-    def __init__(self, group: int) -> None:
-        self._group = group
+    def __init__(self, *, with_witness: bool) -> None:
+        self.group = 0
+        """The command's process group."""
+        self._own_group = os.getpgrp()  # This is 0 if the group began in another PID namespace.
+        self._last_stop = (0, 0.0)
+        """The latest stop signal that the command's group got, and until when it counts."""
+        self._is_stopped = False
+        """Whether the command has stopped since it was last resumed, for a cause not yet known."""
+        self._questions = 0
+        """How many calls of `report_stop` the witness has yet to answer."""
         try:
             self._fd = os.open("/dev/tty", os.O_RDWR | os.O_CLOEXEC)
         except OSError:
             self._fd = -1
+        self.witness = Witness() if with_witness and self._fd >= 0 else None
+
+    def share_with(self, group: int) -> None:
+        """Prepare for the command's start, and hand the terminal over if the run is interactive."""
+        self.group = group
+        if self.witness is None:
+            return  # Ctrl-C would no longer reach the calling script.
+        self.witness.join(group)
+        # A script's `&` leaves the run in the foreground group, but with these signals ignored.
+        is_detached = all(
+            signal.getsignal(number) is signal.SIG_IGN for number in (signal.SIGINT, signal.SIGQUIT)
+        )
+        if not is_detached and _foreground_of(0) == _foreground_of(1) == self._own_group > 0:
+            self._set_foreground(group)
 
     def command_stopped(self, number: int) -> None:
         """Resume the command, if possible, after signal `number` has stopped it.
@@ -30,27 +59,67 @@ class Terminal:
         If the user pressed Ctrl-Z, suspend the whole job, and resume the command only when the user
         resumes the job.
         """
-        if self._fd < 0 or number not in (signal.SIGTTIN, signal.SIGTTOU, signal.SIGTSTP):
+        if self._fd < 0:
             return  # The process that stopped the command must also resume it.
-        is_pause = number == signal.SIGTSTP
-        needs_terminal = not is_pause or self._foreground() == self._group
-        if is_pause or self._foreground() != os.getpgrp():
-            self.take_back()
-            _stop_own_group()
-        if needs_terminal and self._foreground() == os.getpgrp():
-            self._set_foreground(self._group)
-        send_to_group(self._group, signal.SIGCONT)
+        if is_running(self.group):
+            return  # The report is out of date, and another SIGCONT could undo a Ctrl-Z.
+        if self.witness and number != signal.SIGTSTP:
+            self._is_stopped = True
+            self._questions += 1
+            self.witness.report_stop()  # Its earlier reports may explain or end this stop.
+        elif number != signal.SIGSTOP:
+            self._resume(number)
+
+    def group_signalled(self, number: int) -> None:
+        """Act on a signal that the witness has reported."""
+        if number == signal.SIGSTOP:
+            self._questions -= 1
+            if self._questions or not self._is_stopped:
+                return
+            cause, until = self._last_stop
+            self._last_stop = (0, 0.0)
+            if time.monotonic() < until and (cause == signal.SIGTSTP or self._is_handed_over()):
+                self._resume(cause)
+        elif number in (*ASKING, signal.SIGTSTP):
+            # After Ctrl-Z, the command may want to restore the screen before it stops.
+            if number in ASKING:
+                self._resume(number)
+            self._last_stop = (number, time.monotonic() + _REACTION_S)
+        else:
+            repeat_for_own_group(number)
+
+    def follow_stopped_group(self) -> None:
+        """Suspend the job if its whole group has stopped while it has the terminal."""
+        if self.witness and self.witness.was_stopped() and self._is_handed_over():
+            self._resume(signal.SIGTSTP)
 
     def take_back(self) -> None:
-        """Reclaim the terminal if the command's process group is in the foreground."""
-        if self._foreground() == self._group:
-            self._set_foreground(os.getpgrp())
+        """Return the terminal to the front's group, if the command's group has it."""
+        if self._is_handed_over():
+            self._set_foreground(self._own_group)
 
-    def _foreground(self) -> int:
-        try:
-            return os.tcgetpgrp(self._fd)
-        except OSError:
-            return -1  # There is no terminal, or it was closed.
+    def _resume(self, number: int) -> None:
+        """Resume the command's group. First suspend the job, unless the terminal is available."""
+        self._is_stopped = False
+        is_pause = number == signal.SIGTSTP
+        needs_terminal = not is_pause or self._is_handed_over()
+        is_killed = False
+        if is_pause or _foreground_of(self._fd) not in (self._own_group, self.group):
+            self.take_back()
+            # An outer run would take SIGTSTP for Ctrl-Z, and never hand over the terminal.
+            is_nested = "TICKETING_TOKEN" in os.environ
+            is_killed = _stop_own_group(number if is_nested else signal.SIGTSTP)
+        if needs_terminal and _foreground_of(self._fd) == self._own_group:
+            self._set_foreground(self.group)
+        # After `kill %1`, the keeper resumes the command once it has passed on the signal. If the
+        # command ran sooner, its prompt would suspend the job again.
+        if not is_killed:
+            send_to_group(self.group, signal.SIGCONT)
+        if self.witness:
+            self.witness.group_resumed()
+
+    def _is_handed_over(self) -> bool:
+        return _foreground_of(self._fd) == self.group
 
     def _set_foreground(self, group: int) -> None:
         # Block SIGTTOU, which would otherwise stop this process if it called tcsetpgrp from the
@@ -64,13 +133,26 @@ class Terminal:
             signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 
 
-def _stop_own_group() -> None:
-    """Suspend the current process group, as Ctrl-Z does, until the user resumes it."""
+def _foreground_of(fd: int) -> int:
+    try:
+        return os.tcgetpgrp(fd)
+    except OSError:
+        return -1  # This is not the controlling terminal, or it was closed.
+
+
+def _stop_own_group(stop: int) -> bool:
+    """Suspend the current process group, as Ctrl-Z does, until the user resumes it.
+
+    Return whether SIGTERM or SIGHUP has arrived meanwhile.
+    """
+    ending = {one for one in (signal.SIGHUP, signal.SIGTERM) if callable(signal.getsignal(one))}
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ending)
     # Use the default signal actions while this process is suspended. There is no need to forward
     # SIGCONT, because the caller resumes the command explicitly.
-    handlers = {
-        number: signal.signal(number, signal.SIG_DFL) for number in (signal.SIGTSTP, signal.SIGCONT)
-    }
-    os.killpg(os.getpgrp(), signal.SIGTSTP)
+    handlers = {number: signal.signal(number, signal.SIG_DFL) for number in (stop, signal.SIGCONT)}
+    os.kill(0, stop)
     for number, handler in handlers.items():
         signal.signal(number, handler)
+    arrived = ending & (signal.sigpending() - blocked)
+    signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+    return bool(arrived)
