@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ticketing_server.protocol import formats_gen as formats
+from ticketing_server.storage.names import is_snapshot
 
 # The commands must load on Windows.
 if sys.platform != "win32":
@@ -94,7 +95,7 @@ def _needs(folder: Path) -> list[tuple[Path, int]]:
     segments = [name for name in names if name.startswith(formats.SEGMENT_PREFIX)]
     written = ("lock", *segments[-2:])
     read = (*written, *segments, formats.IDENTITY_FILE, formats.REPLACED_FILE)
-    files = [name for name in names if name in read or name.startswith(formats.SNAPSHOT_PREFIX)]
+    files = [name for name in names if name in read or is_snapshot(name)]
     modes = [(folder / name, _READ_WRITE if name in written else os.R_OK) for name in files]
     return [(folder, _READ_WRITE | os.X_OK), *modes]
 

@@ -113,6 +113,12 @@ def refusals(command: list[str], data: Path) -> list[str]:
     return [each.stderr for each in done]
 
 
+def test_roots_backup_in_the_directory_is_no_obstacle(program: list[str], data: Path) -> None:
+    (data / "snapshot-2026-12-30.snap").touch(0o600)
+    done = run("--listen=127.0.0.1:0", f"--data-dir={data}", "--check", program=as_nobody(program))
+    assert done.returncode == 0, done.stderr
+
+
 def grow(command: list[str], data: Path) -> subprocess.CompletedProcess[str]:
     return run("grow", f"--data-dir={data}", "--slots=3", "--slot=0", program=command)
 

@@ -71,7 +71,8 @@ mod unix {
 
     use rustix::fs::{access, statvfs, Access, StatVfsMountFlags};
     use rustix::process::geteuid;
-    use ticketing_node::formats_gen::{IDENTITY_FILE, REPLACED_FILE, SEGMENT_PREFIX, SNAPSHOT_PREFIX};
+    use ticketing_node::formats_gen::{IDENTITY_FILE, REPLACED_FILE, SEGMENT_PREFIX};
+    use ticketing_node::storage::names::is_snapshot;
 
     use crate::settings::as_written::for_shell;
 
@@ -130,7 +131,8 @@ mod unix {
             if name == "lock" || written.contains(&name) {
                 found.push((folder.join(name), Access::READ_OK | Access::WRITE_OK));
             } else if [IDENTITY_FILE, REPLACED_FILE].contains(&name.as_str())
-                || [SEGMENT_PREFIX, SNAPSHOT_PREFIX].iter().any(|prefix| name.starts_with(prefix))
+                || name.starts_with(SEGMENT_PREFIX)
+                || is_snapshot(name)
             {
                 found.push((folder.join(name), Access::READ_OK));
             }
