@@ -250,3 +250,15 @@ def test_kill_ends_a_job_that_is_suspended_at_a_prompt(screen: Screen) -> None:
     screen.expect("Stopped")
     screen.type("kill %1\n")
     wait_until(lambda: not is_group_alive(front))
+
+
+def test_a_caller_that_goes_on_reading_keeps_the_terminal(screen: Screen, tmp_path: Path) -> None:
+    job = f"exec {RUN} sh -c 'echo up $$; exec sleep 600'"
+    (tmp_path / "caller.py").write_text(
+        f"import subprocess\nwith subprocess.Popen({job!r}, shell=True) as job:\n"
+        "    print('read', input(), input())\n    job.terminate()\n"
+    )
+    screen.type(f"{sys.executable} {tmp_path}/caller.py\n")
+    started(screen)
+    screen.type("one\ntwo\n")
+    assert "Stopped" not in screen.expect("read one two|Stopped")

@@ -11,14 +11,17 @@ from __future__ import annotations
 import os
 import signal
 import time
+from contextlib import suppress
 
-from ticketing._cli.descendants import is_running
+from ticketing._cli.descendants import is_running, stat_of
 from ticketing._cli.signals import ASKING, send_to_group
 from ticketing._cli.witness import Witness, repeat_for_own_group
 
 _REACTION_S = 2.0
 """For how many seconds a signal to the group explains a stop of the command. `su` and `runuser`
 stop themselves with SIGSTOP when their child has stopped."""
+_WAITS_FOR_CHILD = ("do_wait", "kernel_wait", "sigsuspend", "do_sigtimedwait", "0")
+"""Where Linux shows a process that only waits for its child. Another user's process shows 0."""
 
 
 class Terminal:
@@ -50,7 +53,8 @@ class Terminal:
         is_detached = all(
             signal.getsignal(number) is signal.SIG_IGN for number in (signal.SIGINT, signal.SIGQUIT)
         )
-        if not is_detached and _foreground_of(0) == _foreground_of(1) == self._own_group > 0:
+        is_interactive = _foreground_of(0) == _foreground_of(1) == self._own_group > 0
+        if is_interactive and not is_detached and not _has_busy_caller(self._own_group):
             self._set_foreground(group)
 
     def command_stopped(self, number: int) -> None:
@@ -131,6 +135,18 @@ class Terminal:
             pass  # The terminal has just been closed.
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+
+
+def _has_busy_caller(group: int) -> bool:
+    """Return whether an ancestor in this group does more than wait, and may read the terminal."""
+    pid = os.getppid()
+    with suppress(OSError, ValueError):
+        while int((stat := stat_of(pid))[2]) == group:
+            with open(f"/proc/{pid}/wchan", encoding="ascii") as place:
+                if stat[0] != b"S" or not place.read().startswith(_WAITS_FOR_CHILD):
+                    return True
+            pid = int(stat[1])
+    return False
 
 
 def _foreground_of(fd: int) -> int:
