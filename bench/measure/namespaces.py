@@ -116,6 +116,10 @@ class Ticketing(Nodes):
             return None
         return leaders[0] if len(leaders) == 1 else None
 
+    def metric(self, slot: int, name: str) -> float:
+        """Return a node's value of a metric that has no labels."""
+        return float(self._get(slot, "metrics").partition(f"\n{name} ")[2].split()[0])
+
     def _get(self, slot: int, page: str) -> str:
         url = f"http://{self.hosts[slot]}:{HTTP_PORT}/{page}"
         with urllib.request.urlopen(url, timeout=2) as reply:
