@@ -97,6 +97,6 @@ def test_a_crowd_is_noticed_in_bounded_memory() -> None:
     for second in range(11):
         for client in range(3 * CLIENTS_MAX):
             redirects.add(b"%d" % client, second + 1, second * SECOND)
-    assert len(redirects._visits) == redirects.returning(10 * SECOND) == CLIENTS_MAX
+    assert (len(redirects._visits), redirects.returning(10 * SECOND)) == (CLIENTS_MAX, 1024)
     redirects.add(b"later", 1, 20 * SECOND)
     assert len(redirects._visits) == 1

@@ -94,8 +94,8 @@ def test_a_crowd_that_struggles_after_a_failover_is_not_relayed() -> None:
 
 @pytest.mark.parametrize(
     ("clients", "limit", "failed_ms_ago", "expected"),
-    [(0, 30, None, 10), (24, 30, None, 3), (0, LIMIT, None, 64),
-     (0, LIMIT, 500, 0), (0, LIMIT, 600, 10)],
+    [(0, 30, None, 10), (24, 30, None, 3), (0, LIMIT, None, 256),
+     (0, LIMIT, 500, 0), (0, LIMIT, 600, 100)],
 )  # fmt: skip
 def test_relays_and_dials_are_limited(
     clients: int, limit: int, failed_ms_ago: int | None, expected: int
@@ -107,6 +107,12 @@ def test_relays_and_dials_are_limited(
     while rules.begin("a", clients, limit, (failed_ms_ago or 0) * MS):
         pass
     assert rules.relays == expected
+
+
+def test_no_relay_begins_while_many_wait_for_the_leader() -> None:
+    rules = Relaying()
+    rules.mark("a", 0)
+    assert [rules.begin("a", 0, LIMIT, 0, opening) for opening in (64, 63)] == [None, 15 * SECOND]
 
 
 def test_marks_use_bounded_memory_and_never_displace_a_relay() -> None:

@@ -32,7 +32,9 @@ STUCK_RETURNS = 13
 
 A new client gives up after 30 returns.
 """
-CLIENTS_MAX = 1024
+CLIENTS_MAX = 4096
+"""The most clients that a follower remembers. Any others can't mark their hosts meanwhile."""
+REPORTED_MAX = 1024
 WARNING_INTERVAL_NS = 60 * SECOND
 
 
@@ -90,7 +92,7 @@ class Redirects:
             last_ns - first_ns >= RETURNING_NS and now_ns - last_ns <= GAP_NS
             for first_ns, last_ns, _, _ in self._visits.values()
         )
-        return min(max(redirected, self.relaying.cut_off(now_ns)), CLIENTS_MAX)
+        return min(max(redirected, self.relaying.cut_off(now_ns)), REPORTED_MAX)
 
     def forget_visits(self) -> None:
         """Start again, because the leader has changed."""

@@ -25,9 +25,14 @@ MEMORY_NS = 60 * SECOND
 """How long a host is remembered after its last mark or relay."""
 RETURN_NS = 8 * SECOND
 """A host still counts as cut off for this long after its relays and its mark have ended."""
-IDLE_HOSTS_MAX = 1024
-DIAL_GAP_NS = 10 * MS
-DIAL_BURST = 64
+IDLE_HOSTS_MAX = 4096
+DIAL_GAP_NS = MS
+DIAL_BURST = 256
+OPENING_MAX = 64
+"""The most relays that wait for the leader's greeting.
+
+If the leader is slow or far away, a longer queue would time out, and that pauses all dials.
+"""
 FAILURE_PAUSE_NS = 500 * MS
 SOCKETS_PER_RELAY = 2
 _CONNECTIONS_PER_RELAY = 3
@@ -101,10 +106,13 @@ class Relaying:
         host.known_until_ns = host.marked_until_ns + MEMORY_NS
         return host.marks > 1
 
-    def begin(self, name: str, clients: int, limit: int, now_ns: int) -> int | None:
+    def begin(
+        self, name: str, clients: int, limit: int, now_ns: int, opening: int = 0
+    ) -> int | None:
         """Return how long to relay a new connection, in nanoseconds, or None to greet it.
 
         `clients` is the number of this node's own clients, and `limit` is `--max-connections`.
+        `opening` is the number of relays that wait for the leader's greeting.
         Unless the result is None, `end` must follow.
         """
         host, relays = self._hosts.get(name), self.relays + 1
@@ -113,6 +121,7 @@ class Relaying:
             or now_ns >= host.marked_until_ns
             or _CONNECTIONS_PER_RELAY * relays > limit
             or clients + SOCKETS_PER_RELAY * relays > limit
+            or opening >= OPENING_MAX
             or self._dials_paid_ns >= now_ns + DIAL_BURST * DIAL_GAP_NS
         ):
             return None

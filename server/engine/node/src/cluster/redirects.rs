@@ -18,7 +18,9 @@ const STUCK_SLOW_RETURNS: u64 = 2;
 /// A load balancer sends one client in 16,000 to the same follower this often before the leader. A new client gives
 /// up after 30 returns.
 const STUCK_RETURNS: u64 = 13;
-const CLIENTS_MAX: usize = 1024;
+/// The most clients that a follower remembers. Any others can't mark their hosts meanwhile.
+const CLIENTS_MAX: usize = 4096;
+const REPORTED_MAX: usize = 1024;
 const WARNING_INTERVAL_NS: u64 = 60 * SECOND;
 
 struct Visits {
@@ -67,10 +69,10 @@ impl Redirects {
         is_due
     }
 
-    /// Return the number of clients that keep coming back, relayed or not, up to `CLIENTS_MAX`.
+    /// Return the number of clients that keep coming back, relayed or not, up to `REPORTED_MAX`.
     pub fn returning(&self, now: u64) -> usize {
         let is_returning = |it: &&Visits| it.last_ns >= it.first_ns + RETURNING_NS && now <= it.last_ns + GAP_NS;
-        self.visits.iter().filter(is_returning).count().max(self.relaying.cut_off(now)).min(CLIENTS_MAX)
+        self.visits.iter().filter(is_returning).count().max(self.relaying.cut_off(now)).min(REPORTED_MAX)
     }
 
     pub(super) fn forget_visits(&mut self) {

@@ -21,9 +21,12 @@ const MARK_NS_MAX: u64 = 60 * SECOND;
 const MEMORY_NS: u64 = 60 * SECOND;
 /// A host still counts as cut off for this long after its relays and its mark have ended.
 const RETURN_NS: u64 = 8 * SECOND;
-const IDLE_HOSTS_MAX: u64 = 1024;
-const DIAL_GAP_NS: u64 = 10 * MS;
-const DIAL_BURST: u64 = 64;
+const IDLE_HOSTS_MAX: u64 = 4096;
+const DIAL_GAP_NS: u64 = MS;
+const DIAL_BURST: u64 = 256;
+/// The most relays that wait for the leader's greeting. If the leader is slow or far away, a longer queue would
+/// time out, and that pauses all dials.
+const OPENING_MAX: usize = 64;
 const FAILURE_PAUSE_NS: u64 = 500 * MS;
 pub const SOCKETS_PER_RELAY: u64 = 2;
 /// Relays may use two thirds of the connection limit. The rest is for redirecting other clients.
@@ -103,11 +106,13 @@ impl Relaying {
 
     /// Return how long to relay a new connection, or None to greet it. Unless the result is None, `end` must
     /// follow. `clients` is the number of this node's own clients, and `limit` is `--max-connections`.
-    pub fn begin(&mut self, name: &str, clients: u64, limit: u64, now: u64) -> Option<u64> {
+    /// `opening` is the number of relays that wait for the leader's greeting.
+    pub fn begin(&mut self, name: &str, clients: u64, limit: u64, now: u64, opening: usize) -> Option<u64> {
         let host = self.hosts.get_mut(name).filter(|host| now < host.marked_until_ns)?;
         let relays = self.relays + 1;
         if CONNECTIONS_PER_RELAY * relays > limit
             || clients + SOCKETS_PER_RELAY * relays > limit
+            || opening >= OPENING_MAX
             || self.dials_paid_ns >= now + DIAL_BURST * DIAL_GAP_NS
         {
             return None;
@@ -151,7 +156,7 @@ mod tests {
             now = time_ms * MS;
             redirects.add(7, 2, now, "a");
         }
-        redirects.relaying.begin("a", 0, LIMIT, now).is_some()
+        redirects.relaying.begin("a", 0, LIMIT, now, 0).is_some()
     }
 
     #[test]
@@ -177,10 +182,10 @@ mod tests {
         let (mut rules, mut now) = (Relaying::default(), 0);
         for (number, lifetime_s) in [15, 60, 300, 300].into_iter().enumerate() {
             assert_eq!(rules.mark("a", 7, now), number > 0);
-            assert_eq!(rules.begin("a", 0, LIMIT, now), Some(lifetime_s * SECOND));
+            assert_eq!(rules.begin("a", 0, LIMIT, now, 0), Some(lifetime_s * SECOND));
             now += lifetime_s * SECOND;
             rules.end("a", now);
-            assert_eq!((rules.begin("a", 0, LIMIT, now), rules.cut_off(now)), (None, usize::from(number > 0)));
+            assert_eq!((rules.begin("a", 0, LIMIT, now, 0), rules.cut_off(now)), (None, usize::from(number > 0)));
         }
         assert_eq!(rules.cut_off(now + RETURN_NS), 0);
         assert!(!rules.mark("a", 7, now + MEMORY_NS));
@@ -189,7 +194,7 @@ mod tests {
     #[test]
     fn after_a_failover_only_known_hosts_are_marked_at_once() {
         let mut rules = Relaying::default();
-        let relays = |rules: &mut Relaying, now| ["a", "b"].map(|host| rules.begin(host, 0, LIMIT, now).is_some());
+        let relays = |rules: &mut Relaying, now| ["a", "b"].map(|host| rules.begin(host, 0, LIMIT, now, 0).is_some());
         rules.see_leader(0, 1, 0);
         rules.mark("a", 7, 0);
         rules.see_leader(0, 1, 0);
@@ -208,9 +213,18 @@ mod tests {
             let mut rules = Relaying::default();
             rules.mark("a", 7, 0);
             failed.then(|| rules.dial_failed(0));
-            std::iter::from_fn(|| rules.begin("a", clients, limit, now)).count()
+            std::iter::from_fn(|| rules.begin("a", clients, limit, now, 0)).count()
         };
-        assert_eq!([opened(0, 30, false, 0), opened(24, 30, false, 0), opened(0, LIMIT, false, 0)], [10, 3, 64]);
-        assert_eq!([opened(0, LIMIT, true, 500 * MS), opened(0, LIMIT, true, 600 * MS)], [0, 10]);
+        assert_eq!([opened(0, 30, false, 0), opened(24, 30, false, 0), opened(0, LIMIT, false, 0)], [10, 3, 256]);
+        assert_eq!([opened(0, LIMIT, true, 500 * MS), opened(0, LIMIT, true, 600 * MS)], [0, 100]);
+    }
+
+    #[test]
+    fn the_last_of_a_crowd_is_relayed_unless_many_wait_for_the_leader() {
+        let mut redirects = Redirects::default();
+        (0..4000).for_each(|client| _ = redirects.add(client, 2, 0, ""));
+        (1..3).for_each(|second| _ = redirects.add(3999, 2, second * SECOND, "a"));
+        let lifetimes = [64, 63].map(|opening| redirects.relaying.begin("a", 0, LIMIT, 2 * SECOND, opening));
+        assert_eq!(lifetimes, [None, Some(15 * SECOND)]);
     }
 }

@@ -49,6 +49,7 @@ class Relays:
         self._rules = serving.redirects.relaying
         self._leader = self._rules.leader
         self._pipes: dict[Pipe, asyncio.Task[bool]] = {}
+        self._opening: set[Pipe] = set()
         self._dials = asyncio.Semaphore(DIALS_MAX)
         self._names: dict[int, PeerName] = {}
         self._hosts: list[str] = []
@@ -72,10 +73,12 @@ class Relays:
             return False
         self.check_leader()
         clients, limit = sum(self._serving.welcomed.values()), self._server.limits.connections
-        lifetime_ns = self._rules.begin(host_of(peer.address), clients, limit, clock_ns())
+        host, opening = host_of(peer.address), len(self._opening)
+        lifetime_ns = self._rules.begin(host, clients, limit, clock_ns(), opening)
         if lifetime_ns is None:
             return False
         pipe = Pipe(self._on_read, self._peers.relay_handshake(slot, peer.address))
+        self._opening.add(pipe)
         relay = self._relay(pipe, accepted, peer, slot, lifetime_ns / 1e9)
         task = self._pipes[pipe] = self._server.loop.create_task(relay)
         task.add_done_callback(partial(self._ended, pipe, accepted, peer))
@@ -91,6 +94,7 @@ class Relays:
             self._rules.dial_failed(clock_ns())
             self._log("relay_failed", peer, slot, text=failure)
             return False
+        self._opening.discard(pipe)
         options: dict[str, Any] = {}
         if peer.transport == "tls":
             options = {"ssl": server.tls, "ssl_handshake_timeout": TIMEOUT_S}
@@ -146,6 +150,7 @@ class Relays:
         self, pipe: Pipe, accepted: socket.socket, peer: Peer, task: asyncio.Task[bool]
     ) -> None:
         is_wanted = self._pipes.pop(pipe, None) is not None and not task.cancelled()
+        self._opening.discard(pipe)
         self._rules.end(host_of(peer.address), clock_ns())
         pipe.abort()
         if is_wanted and not task.exception() and not task.result():

@@ -111,7 +111,8 @@ impl Peers {
         };
         let (clients, limit) = (node.serving.client_count(), node.serving.limits.connections);
         let rules = &mut node.serving.mode.redirects.relaying;
-        let Some(lifetime_ns) = rules.begin(host_of(&client.peer), clients, limit, now) else { return Some(client) };
+        let (host, opening) = (host_of(&client.peer), self.relays.dials.len());
+        let Some(lifetime_ns) = rules.begin(host, clients, limit, now, opening) else { return Some(client) };
         let mut number = self.numbers.take();
         while self.relays.pipes.contains(number) {
             number = self.numbers.take();
