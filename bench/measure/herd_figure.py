@@ -11,7 +11,7 @@ from operator import itemgetter
 from signal import SIGKILL
 from statistics import median
 
-from bench.soak.herd import go_clients
+from bench.soak.herd import describe_losses, go_clients
 from measure import clusters, daemon
 from measure.figure import OURS, Figure, Plan, Round, in_turns
 from measure.servers import BenchError
@@ -31,7 +31,7 @@ def fail_over(plan: Plan, program: str, clients: int = CLIENTS) -> dict[str, flo
             os.kill(cluster.pids[cluster.leader], SIGKILL)
             result = json.load(herd.stdout)
     if len(back := result["back_s"]) != clients or result["lost"]:
-        counts = f"{len(back)} of {clients} came back, and {result['lost']} lost a ticket"
+        counts = f"{len(back)} of {clients} came back, and {describe_losses(result['losses'])}"
         raise BenchError(f"with {program or PYTHON}, {counts}")
     return {"half_s": median(back), "last_s": max(back)}
 

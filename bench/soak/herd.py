@@ -27,8 +27,10 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from hmac import digest
 from pathlib import Path
+from typing import TypedDict
 
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ClusterProcesses, running_cluster
@@ -54,6 +56,16 @@ _ADDRESS_AT = 1 + 2 + 32 + 32
 """The offset of the leader address within a welcome frame's body."""
 _CONNECT_S, _HANDSHAKE_S, _LEADERLESS_S = 1.0, 5.0, 1.0
 _PAUSE_S, _PAUSE_MAX_S = 0.05, 1.0
+_DROP_REASONS = {1: "lease_over", 2: "operator", 3: "other_client"}
+
+
+class Loss(TypedDict):
+    """A lost ticket. `time` is in UTC, like the logs, and `after_s` counts from the fault."""
+
+    key: str
+    reason: str
+    time: str
+    after_s: float
 
 
 def _frame(op: bytes, body: bytes) -> bytes:
@@ -98,7 +110,8 @@ class Herd:
         self.back_s: dict[int, float] = {}
         """The time at which a live leader first confirmed each client's ticket, keyed by client
         number."""
-        self.lost: set[int] = set()
+        self.lost: dict[str, tuple[str, datetime, float]] = {}
+        """The reason, the time of day and the monotonic time of each key's loss."""
         self.refused = 0
         for member in self._members:
             self._begin_round(member, "")
@@ -110,6 +123,13 @@ class Herd:
         """
         while len(self.back_s) + len(self.lost) < count and time.monotonic() < give_up_s:
             self.turn()
+
+    def losses(self, began_s: float) -> list[Loss]:
+        """Return the lost tickets. `began_s` is the monotonic time of the fault."""
+        return [
+            Loss(key=key, reason=reason, time=when.isoformat(), after_s=at_s - began_s)
+            for key, (reason, when, at_s) in self.lost.items()
+        ]
 
     def turn(self) -> None:
         """Run one iteration of the event loop: read from the sockets, then fire timers.
@@ -235,7 +255,8 @@ class Herd:
             if member.endpoint != self.dead:
                 self.back_s.setdefault(member.number, time.monotonic())
         elif op in b"ND":
-            self.lost.add(member.number)
+            reason = "not_held" if op == b"N" else _DROP_REASONS[body[8]]
+            self.lost.setdefault(member.key.decode(), (reason, datetime.now(UTC), time.monotonic()))
 
     def _on_welcome(self, member: Member, body: bytes) -> None:
         role, member.keepalive_s = body[0], int.from_bytes(body[1:3], "big")
@@ -283,7 +304,7 @@ def kill_leader(cluster: ClusterProcesses, size: int, within_s: float) -> list[s
     herd.run_until(size, killed_s + _GIVE_UP_S)
     print(f"servers refused {herd.refused} connections")
     back = sorted(back_s - killed_s for back_s in herd.back_s.values())
-    return _problems(back, len(herd.lost), size, within_s)
+    return _problems(back, herd.losses(killed_s), size, within_s)
 
 
 @contextmanager
@@ -312,7 +333,7 @@ def problems_of_go(herd: subprocess.Popen[str], size: int, within_s: float) -> l
     """Wait for goherd's result, print it, and return any problems."""
     assert herd.stdout is not None
     result = json.load(herd.stdout)
-    return _problems(result["back_s"], result["lost"], size, within_s)
+    return _problems(result["back_s"], result["losses"], size, within_s)
 
 
 def kill_leader_of_go(
@@ -345,19 +366,30 @@ def tls_settings(key: str | None) -> Iterator[dict[str, str]]:
         yield files
 
 
-def _problems(back: list[float], lost: int, size: int, within_s: float) -> list[str]:
-    """Print how long the clients took, and return any problems. `back` must be sorted."""
-    problems = []
+def describe_losses(losses: list[Loss]) -> str:
+    """Return the number of lost tickets, and a line for each."""
+    line = "\n  {key}: {reason} at {time}, after {after_s:.1f} s"
+    return f"{len(losses)} tickets were lost" + "".join(map(line.format_map, losses))
+
+
+def print_return(back: list[float], size: int) -> None:
+    """Print how long the clients took to come back. `back` must be sorted."""
     if back:
         print(
             f"{len(back)} of {size} are back: half after {back[len(back) // 2]:.1f} s, the last"
             f" after {back[-1]:.1f} s"
         )
+
+
+def _problems(back: list[float], losses: list[Loss], size: int, within_s: float) -> list[str]:
+    """Print how long the clients took, and return any problems. `back` must be sorted."""
+    print_return(back, size)
+    problems = []
     if len(back) < size or back[-1] > within_s:
         late = size - sum(after_s <= within_s for after_s in back)
         problems.append(f"{late} clients were not back within {within_s:g} s")
-    if lost:
-        problems.append(f"{lost} tickets were lost")
+    if losses:
+        problems.append(describe_losses(losses))
     return problems
 
 

@@ -6,6 +6,9 @@
 //
 // With -together, it prints "ready" at once, and the line makes all clients connect together. The
 // result then says when each client got its ticket.
+//
+// With -stay, the clients hold their tickets for that long after the line, even if all are back.
+// After the result, they stay connected until standard input ends.
 package main
 
 import (
@@ -14,6 +17,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"log/slog"
 	"os"
@@ -29,8 +33,28 @@ import (
 const startedAtOnce = 50
 
 type result struct {
-	BackS []float64 `json:"back_s"`
-	Lost  int       `json:"lost"`
+	BackS  []float64 `json:"back_s"`
+	Lost   int       `json:"lost"`
+	Losses []loss    `json:"losses"`
+	// PauseS is the longest time from the end of a connection to the client's next one.
+	PauseS float64 `json:"pause_s"`
+}
+
+type loss struct {
+	Key    string               `json:"key"`
+	Reason ticketing.LostReason `json:"reason"`
+	// Time is in UTC, like the servers' logs. AfterS counts from the line on standard input.
+	Time   time.Time `json:"time"`
+	AfterS float64   `json:"after_s"`
+}
+
+// A herd starts clients, and records their losses and pauses.
+type herd struct {
+	url    string
+	lease  time.Duration
+	mutex  sync.Mutex
+	losses []loss
+	pause  time.Duration
 }
 
 func main() {
@@ -39,11 +63,14 @@ func main() {
 	giveUp := flag.Duration("give-up", time.Minute, "how long to wait for the clients to come back")
 	profile := flag.String("profile", "", "write a CPU profile of the failover to this file")
 	together := flag.Bool("together", false, "measure the clients' arrival instead of a failover")
+	stay := flag.Duration("stay", 0, "how long to keep watching for lost tickets")
+	lease := flag.Duration("lease", 30*time.Second, "the lease, which the clients renew")
 	flag.Parse()
+	clients := &herd{url: *url, lease: *lease}
 	if *together {
 		defer startProfile(*profile)()
 		awaitLine()
-		check(json.NewEncoder(os.Stdout).Encode(arrive(*url, *size, *giveUp)))
+		clients.arrive(*size, *giveUp)
 		return
 	}
 
@@ -56,7 +83,7 @@ func main() {
 		go func() {
 			defer starting.Done()
 			for number := first; number < *size; number += startedAtOnce {
-				tickets[number] = hold(*url, fmt.Sprint("herd/", number), watch(&isKilled, outcomes))
+				tickets[number] = clients.hold(fmt.Sprint("herd/", number), watch(&isKilled, outcomes))
 			}
 		}()
 	}
@@ -65,20 +92,34 @@ func main() {
 	isKilled.Store(true)
 	awaitLine()
 
-	found, killed, timeout := result{BackS: []float64{}}, time.Now(), time.After(*giveUp)
+	backS, killed, timeout := []float64{}, time.Now(), time.After(*giveUp)
 	for waiting := *size; waiting > 0; waiting-- {
 		select {
 		case event := <-outcomes:
-			if _, isLost := event.(ticketing.Lost); isLost {
-				found.Lost++
-			} else {
-				found.BackS = append(found.BackS, time.Since(killed).Seconds())
+			if _, isLost := event.(ticketing.Lost); !isLost {
+				backS = append(backS, time.Since(killed).Seconds())
 			}
 		case <-timeout:
 			waiting = 0
 		}
 	}
+	time.Sleep(*stay - time.Since(killed))
+	clients.report(backS, killed)
+	if *stay > 0 {
+		_, err := io.Copy(io.Discard, os.Stdin)
+		check(err)
+	}
 	runtime.KeepAlive(tickets) // A client stops extending a ticket that the program has dropped.
+}
+
+func (h *herd) report(backS []float64, began time.Time) {
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	found := result{BackS: backS, Lost: len(h.losses), Losses: []loss{}, PauseS: h.pause.Seconds()}
+	for _, lost := range h.losses {
+		lost.Time, lost.AfterS = lost.Time.UTC(), lost.Time.Sub(began).Seconds()
+		found.Losses = append(found.Losses, lost)
+	}
 	check(json.NewEncoder(os.Stdout).Encode(found))
 }
 
@@ -98,39 +139,50 @@ func awaitLine() {
 	check(err)
 }
 
-func arrive(url string, size int, giveUp time.Duration) result {
-	var lost atomic.Int64
-	countLoss := func(event ticketing.Event) {
-		if _, isLost := event.(ticketing.Lost); isLost {
-			lost.Add(1)
-		}
-	}
-	found, began, timeout := result{BackS: []float64{}}, time.Now(), time.After(giveUp)
+func (h *herd) arrive(size int, giveUp time.Duration) {
+	backS, began, timeout := []float64{}, time.Now(), time.After(giveUp)
 	granted := make(chan *ticketing.Ticket, size)
 	for number := range size {
-		go func() { granted <- hold(url, fmt.Sprint("herd/", number), countLoss) }()
+		go func() { granted <- h.hold(fmt.Sprint("herd/", number), func(ticketing.Event) {}) }()
 	}
 	var tickets []*ticketing.Ticket
 	for waiting := size; waiting > 0; waiting-- {
 		select {
 		case ticket := <-granted:
 			tickets = append(tickets, ticket)
-			found.BackS = append(found.BackS, time.Since(began).Seconds())
+			backS = append(backS, time.Since(began).Seconds())
 		case <-timeout:
 			waiting = 0
 		}
 	}
 	runtime.KeepAlive(tickets)
-	found.Lost = int(lost.Load())
-	return found
+	h.report(backS, began)
 }
 
-func hold(url, key string, onEvent func(ticketing.Event)) *ticketing.Ticket {
+func (h *herd) hold(key string, onEvent func(ticketing.Event)) *ticketing.Ticket {
+	var disconnected time.Time
+	record := func(event ticketing.Event) {
+		now := time.Now()
+		h.mutex.Lock()
+		switch event := event.(type) {
+		case ticketing.Lost:
+			h.losses = append(h.losses, loss{Key: key, Reason: event.Reason, Time: now})
+		case ticketing.Disconnected:
+			disconnected = now
+		case ticketing.Connected:
+			if !disconnected.IsZero() {
+				h.pause = max(h.pause, now.Sub(disconnected))
+			}
+		}
+		h.mutex.Unlock()
+		onEvent(event)
+	}
 	quiet := ticketing.Logger(slog.New(slog.DiscardHandler))
-	client, err := ticketing.Dial(context.Background(), url, ticketing.OnEvent(onEvent), quiet,
+	client, err := ticketing.Dial(context.Background(), h.url, ticketing.OnEvent(record), quiet,
 		ticketing.ConnectFor(5*time.Minute))
 	check(err)
-	ticket, err := client.Acquire(context.Background(), key)
+	ticket, err := client.Acquire(context.Background(), key, ticketing.Lease(h.lease),
+		ticketing.AutoExtend(true))
 	check(err)
 	return ticket
 }
@@ -142,10 +194,7 @@ func watch(isKilled *atomic.Bool, outcomes chan<- ticketing.Event) func(ticketin
 	return func(event ticketing.Event) {
 		_, isConnected := event.(ticketing.Connected)
 		_, isExtended := event.(ticketing.Extended)
-		lost, isLost := event.(ticketing.Lost)
-		if isLost {
-			log.Printf("lost: %+v", lost)
-		}
+		_, isLost := event.(ticketing.Lost)
 		isNew = isNew || isConnected && isKilled.Load()
 		if !isDone && (isLost || isNew && isExtended) {
 			isDone = true
