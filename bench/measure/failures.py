@@ -27,12 +27,15 @@ from measure.failure_table import ETCD, HOLDERS, NATIVE, PYTHON, Outcome, Trial
 from measure.faults import FAULTS, start_name_servers
 from measure.figure import Plan
 from measure.servers import BenchError
+from measure.slow_links import slow_links
 
 ROUNDS = 3
 #: Ticketing's default. Every watch must be longer, or it would miss lost locks.
 LEASE_S = 30
 #: Faults begin this far apart, so that the elections don't compete for the CPU.
 STAGGER_S = 0.5
+#: The time that the nodes get to adapt to slow links, before a further fault.
+SETTLE_S = 8
 BUSY_MAX = 0.8
 SYSTEMS = {NATIVE: namespaces.Ticketing, PYTHON: namespaces.Ticketing, ETCD: namespaces.Etcd}
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
@@ -177,11 +180,15 @@ def _run_trial(trial: Trial, data: Path, logs: Path, program: Sequence[str]) -> 
         if clients.poll() is not None or time.monotonic() > deadline:
             raise BenchError("nothing was granted before the fault")
         time.sleep(0.2)
-    leader = nodes.wait_for_leader()
-    began = time.time()
-    note = f"{fault.title}\nleader: node{leader}\nbegan: {datetime.fromtimestamp(began, UTC)}\n"
-    (logs / "fault.txt").write_text(note, encoding="utf-8")
-    with fault.stage(nodes, leader):
+    with ExitStack() as stack:
+        if fault.round_trip_s:
+            stack.enter_context(slow_links(nodes.network, namespaces.SLOTS, fault.round_trip_s))
+            time.sleep(SETTLE_S)
+        leader = nodes.wait_for_leader()
+        began = time.time()
+        note = f"{fault.title}\nleader: node{leader}\nbegan: {datetime.fromtimestamp(began, UTC)}\n"
+        (logs / "fault.txt").write_text(note, encoding="utf-8")
+        stack.enter_context(fault.stage(nodes, leader))
         time.sleep(max(0, began + fault.watch_s - time.time()))
         if clients.poll() is not None:
             raise BenchError("the clients' program exited")

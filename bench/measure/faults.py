@@ -167,6 +167,8 @@ class Fault:
     uses_dns: bool = False
     has_two_halves: bool = False
     """Whether the measured clients have an address of their own, and as many others run too."""
+    round_trip_s: float = 0
+    """The round trip between the nodes, from before the fault."""
 
 
 FAULTS = {
@@ -186,6 +188,9 @@ FAULTS = {
         burst=100,
     ),
     "delay": Fault(f"a round trip between nodes takes {ROUND_TRIP_S * 1e3:.0f} ms", _delay_links),
+    "slow-failover": Fault(
+        "the leader is killed while that round trip takes 500 ms", _kill, round_trip_s=0.5
+    ),
     "client-port": Fault("only the leader's client port is blocked", _block_client_port),
     "half": Fault(
         "half of the clients can't reach the leader", _cut_remote_clients, has_two_halves=True

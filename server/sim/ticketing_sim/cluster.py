@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
@@ -10,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ticketing_server.peers import frames
 from ticketing_server.peers.messages import Found, PeerHello, versions_fit
-from ticketing_server.peers.round_trips import SAMPLES, of_majority
+from ticketing_server.peers.round_trips import RoundTrip, lately_to_majority
 from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import InstallSnapshot, Message
@@ -75,7 +74,7 @@ class Cluster:
         """How long a snapshot takes to arrive in chunks, or 0 if it arrives in one piece."""
         self._uploads: dict[tuple[int, int], InstallSnapshot] = {}
         self._compared_at = 0
-        self._round_trips_ns = [deque([0], SAMPLES) for _ in range(size)]
+        self._round_trips: list[dict[str, RoundTrip]] = [{} for _ in range(size)]
         for host in self.hosts:
             self.world.schedule.after(random.randrange(100 * MS), "start", self.start, host)
         self._tick()
@@ -222,14 +221,18 @@ class Cluster:
         self.world.schedule.after(_LINK_TICK_NS, "links", self._tick)
 
     def _measure(self) -> None:
-        """Tell each node the shortest of its latest round trips to a majority, as echoes would."""
+        """Tell each node its round trip to a majority, as echoes would."""
         distance_ns = self.world.network.distance_ns
-        for host, samples in zip(self.hosts, self._round_trips_ns, strict=True):
-            paths = [(host.name, it.name) for it in self.hosts if self._is_linked(host, it)]
-            trips_ns = (distance_ns.get(path, 0) + distance_ns.get(path[::-1], 0) for path in paths)
-            samples.append(of_majority(trips_ns, self.size))
-            if host.is_alive and not host.is_suspended:
-                host.node.measured(min(samples))
+        for host, peers in zip(self.hosts, self._round_trips, strict=True):
+            for other in self.hosts:
+                path = (host.name, other.name)
+                if self._is_linked(host, other):
+                    took_ns = distance_ns.get(path, 0) + distance_ns.get(path[::-1], 0)
+                    peers.setdefault(other.name, RoundTrip()).add(took_ns)
+                else:
+                    peers.pop(other.name, None)
+            if peers and host.is_alive and not host.is_suspended:
+                host.node.measured(lately_to_majority(peers.values(), self.size))
         self.world.schedule.after(_ECHO_NS, "echoes", self._measure)
 
     def _look_after(self, one: ClusterHost, other: ClusterHost) -> None:

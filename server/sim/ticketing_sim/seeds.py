@@ -37,6 +37,7 @@ KEPT = (
     6000261,  # the simulator wiped a disk while another one had never stored an entry
     47000425,  # the trial of slow disks left no time for a snapshot's write
     66500047,  # the ledger took a Rust node's first compaction for the cluster's beginning
+    31678236482,  # the nodes had no leader for 8 s after their links had slowed
 )
 """Seeds that have exposed bugs. When you add one, describe the bug in a comment."""
 PLAIN = 56

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from ticketing_server.peers.frames import ECHO, ECHO_REPLY, BadFrame, FrameReader
-from ticketing_server.peers.round_trips import SAMPLES, RoundTrip, of_majority
+from ticketing_server.peers.round_trips import SAMPLES, RoundTrip, lately_to_majority, of_majority
 
 MS = 1_000_000
 
@@ -25,6 +25,14 @@ def test_one_pause_is_not_taken_for_distance() -> None:
     for _ in range(SAMPLES):
         echo(ours, theirs, 10**12, 380 * MS)
     assert ours.ns == 380 * MS
+
+
+def test_the_extra_follows_the_last_two_echoes() -> None:
+    ours, found = RoundTrip(), []
+    for took_ns in (900, 3, 390, 380, 4):
+        echo(ours, RoundTrip(), 0, took_ns)
+        found.append(lately_to_majority([ours, RoundTrip()], 3))
+    assert found == [0, 3, 3, 380, 4]
 
 
 @pytest.mark.parametrize("kind", [ECHO, ECHO_REPLY])

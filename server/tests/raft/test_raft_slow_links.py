@@ -13,7 +13,7 @@ from ticketing_server.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from ticketing_server.raft.state import FOLLOWER, Restored
+from ticketing_server.raft.state import CANDIDATE, FOLLOWER, LEADER, PRE_CANDIDATE, Restored
 from ticketing_server.raft.timing import MS
 
 from tests.raft import test_raft_core as core
@@ -91,3 +91,43 @@ def test_a_reply_confirms_the_leader_from_the_time_of_its_heartbeat(
     assert node.is_confirmed
     node.take(until_ms * MS)
     assert not node.is_confirmed
+
+
+def pre_candidate(round_trip_ms: int) -> Raft:
+    node = core.Raft(2, Restored(HardState(1), None, (founding_entry(CLUSTER),)), entropy(), 0)
+    node.measured(round_trip_ms * MS)
+    time_out(node)
+    return node
+
+
+def time_out(node: Raft) -> None:
+    while not any(isinstance(it, VoteRequest) for it in node.take(node.now_ns).now):
+        node.tick(node.now_ns + 10 * MS)
+
+
+def exchange_pre_votes(node: Raft, rival: int, last_index: int = 1) -> str:
+    node.step(VoteRequest(rival, 2, node.term + 1, True, last_index, 1, False), node.now_ns)
+    node.step(VoteReply(rival, 2, node.term, node.term + 1, True, True), node.now_ns)
+    return node.role
+
+
+def test_a_pre_candidate_withdraws_once_for_a_lower_id_if_its_links_are_slow() -> None:
+    assert exchange_pre_votes(pre_candidate(0), rival=1) == CANDIDATE
+    assert exchange_pre_votes(pre_candidate(500), rival=3) == CANDIDATE
+    assert exchange_pre_votes(pre_candidate(500), rival=1, last_index=0) == CANDIDATE
+    node = pre_candidate(500)
+    assert exchange_pre_votes(node, rival=1) == PRE_CANDIDATE
+    withdrew_ns = node.now_ns
+    time_out(node)
+    assert node.now_ns - withdrew_ns >= 800 * MS
+    assert exchange_pre_votes(node, rival=1) == CANDIDATE
+
+
+def test_a_node_that_has_withdrawn_still_counts_real_votes() -> None:
+    node = pre_candidate(500)
+    exchange_pre_votes(node, rival=3)
+    node.synced(node.take(node.now_ns).save.number, node.now_ns)
+    time_out(node)
+    assert exchange_pre_votes(node, rival=1) == PRE_CANDIDATE
+    node.step(VoteReply(3, 2, node.term, node.term, False, True), node.now_ns)
+    assert node.role == LEADER

@@ -66,7 +66,6 @@ class NetworkWatch:
 
     def check(self, peers: Peers, now_ns: int) -> None:
         """Log what is wrong, and repeat it once a minute. Call this about once a second."""
-        self._node.measured(peers.to_majority_ns(peers.settings.slot))
         self._check_clocks(peers.clocks())
         raft = self._node.raft
         for slot, delay_ns in peers.round_trips_ns().items():

@@ -29,6 +29,16 @@ class RoundTrip:
         """The shortest of the latest round trips, so that a pause of either node doesn't count."""
         return min(self._samples_ns) if len(self._samples_ns) == SAMPLES else None
 
+    @property
+    def lately_ns(self) -> int | None:
+        """The shorter of the last two round trips, which shows a change sooner than `ns`."""
+        samples = self._samples_ns
+        return min(samples[-1], samples[-2]) if len(samples) > 1 else None
+
+    def add(self, took_ns: int) -> None:
+        """Record the round trip of one echo."""
+        self._samples_ns.append(took_ns)
+
     def ask(self, now_ns: int, to_majority_ns: int) -> bytes:
         """Return the frame that begins a measurement."""
         return frame(ECHO, _ECHO.pack(now_ns, to_majority_ns))
@@ -42,7 +52,7 @@ class RoundTrip:
             self.peer_to_majority_ns = to_majority_ns
             return frame(ECHO_REPLY, body)
         self.asked_ns = sent_ns
-        self._samples_ns.append(max(0, now_ns - sent_ns))
+        self.add(max(0, now_ns - sent_ns))
         return b""
 
 
@@ -50,3 +60,8 @@ def of_majority(round_trips_ns: Iterable[int], slots: int) -> int:
     """Return the time in which a majority answers a node, or 0 if too few peers are measured."""
     nearest = sorted(round_trips_ns)[: slots // 2]
     return nearest[-1] if nearest and len(nearest) == slots // 2 else 0
+
+
+def lately_to_majority(peers: Iterable[RoundTrip], slots: int) -> int:
+    """Return the round trip from which a node takes its extra."""
+    return of_majority((ns for peer in peers if (ns := peer.lately_ns) is not None), slots)

@@ -34,6 +34,7 @@ class Candidate:
         self._is_pre = is_pre
         self._begun_ns = node.now_ns
         self._pre_votes: set[int] = {node.node_id}
+        self._takes_pre_votes = is_pre
         self._votes: set[int] | None = None
         """The nodes that voted for this node in its current term, if it stands in that term."""
         self._own_vote_save = node.saves.given + 1
@@ -78,10 +79,16 @@ class Candidate:
             return None
         if not message.pre:
             return self._count(message.sender) if message.campaign == node.term else None
-        if not self._is_pre or message.campaign != self._term:
+        if not self._takes_pre_votes or message.campaign != self._term:
             return None
         self._pre_votes.add(message.sender)
         return CANDIDATE if len(self._pre_votes) >= node.configuration.majority else None
+
+    def yield_to(self, rival: int) -> None:
+        """Withdraw from the pre-vote if it would split the vote with a node that got this one's."""
+        node = self._node
+        if self._is_pre and rival < node.node_id and node.timer.withdraw(node.now_ns, node.term):
+            self._takes_pre_votes = False
 
     def tick(self) -> str | None:
         """Retry if the election timed out without a majority. Return the new role, if any."""

@@ -388,6 +388,8 @@ class Raft(NodeState):
         elif message.pre:
             granted = message.term > self.term and is_recent and not self.is_saving_vote
             if granted:
+                if isinstance(self._state, Candidate):
+                    self._state.yield_to(message.sender)
                 self.timer.make_way(self.now_ns, self.term)
             self.send(self._vote_reply(message, granted=granted))
         else:

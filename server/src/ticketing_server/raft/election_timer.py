@@ -27,6 +27,7 @@ class ElectionTimer:
         self.extra_ns = 0
         """How much longer this node waits for a leader, because its links are slow."""
         self._made_way_term = -1
+        self._withdrew_term = -1
         self._timing = timing
         self._entropy = entropy
         self._was_stalled = False
@@ -62,6 +63,18 @@ class ElectionTimer:
             self._made_way_term = term
             patience_ns = min(2 * self.sync_ns, self._timing.patience_max_ns)
             self.deadline_ns = max(self.deadline_ns, now_ns + patience_ns)
+
+    def withdraw(self, now_ns: int, term: int) -> bool:
+        """Restart the timer and return True, if a pre-candidate should leave a rival its turn.
+
+        On slow links, the nodes' timeouts differ by less than a message takes. Like `make_way`,
+        this happens only once in each term.
+        """
+        if not self.extra_ns or term == self._withdrew_term:
+            return False
+        self._withdrew_term = term
+        self.restart(now_ns)
+        return True
 
     def heard(self, now_ns: int) -> None:
         """Reset the timer after hearing from the leader."""

@@ -22,6 +22,11 @@ impl RoundTrip {
         self.samples_ns.iter().copied().min().filter(|_| self.samples_ns.len() == SAMPLES)
     }
 
+    /// The shorter of the last two round trips, which shows a change sooner than `ns`. The extra comes from these.
+    pub fn lately_ns(&self) -> Option<u64> {
+        Some(*self.samples_ns.front()?.min(self.samples_ns.get(1)?))
+    }
+
     /// Add the frame that begins a measurement to `out`.
     pub fn ask(out: &mut Vec<u8>, now: u64, to_majority_ns: u64) {
         put(out, FRAME_ECHO, &[&now.to_be_bytes(), &to_majority_ns.to_be_bytes()]);

@@ -11,6 +11,7 @@ pub struct Candidate {
     pub is_pre: bool,
     begun_ns: u64,
     pre_votes: BTreeSet<u64>,
+    takes_pre_votes: bool,
     /// The nodes that voted for this node in its current term, if it stands in that term. They still count during
     /// the next pre-vote, because a slow disk can delay a vote beyond the timeout.
     votes: Option<BTreeSet<u64>>,
@@ -26,6 +27,7 @@ impl Candidate {
             is_pre,
             begun_ns: node.now_ns,
             pre_votes: BTreeSet::from([node.node_id]),
+            takes_pre_votes: is_pre,
             votes: if is_pre { earlier.and_then(|earlier| earlier.votes.clone()) } else { Some(BTreeSet::new()) },
             own_vote_save: node.saves.given + 1,
             term: node.term + 1,
@@ -61,11 +63,18 @@ impl Candidate {
         if !pre {
             return if campaign == node.term { self.count(node, message.sender) } else { None };
         }
-        if !self.is_pre || campaign != self.term {
+        if !self.takes_pre_votes || campaign != self.term {
             return None;
         }
         self.pre_votes.insert(message.sender);
         (self.pre_votes.len() >= node.configuration().majority()).then_some(Role::Candidate)
+    }
+
+    /// Withdraw from the pre-vote if it would split the vote with a node that got this one's.
+    pub fn yield_to(&mut self, node: &mut NodeState, rival: u64) {
+        if self.is_pre && rival < node.node_id && node.timer.withdraw(node.now_ns, node.term) {
+            self.takes_pre_votes = false;
+        }
     }
 
     pub fn tick(&self, node: &mut NodeState) -> Option<Role> {

@@ -398,6 +398,9 @@ impl Raft {
             // The next term must not begin while this node's vote in the current one still waits for the disk.
             let granted = message.term > self.term && is_recent && !self.is_saving_vote();
             if granted {
+                if let State::Candidate(candidate) = &mut self.state {
+                    candidate.yield_to(&mut self.node, message.sender);
+                }
                 self.node.timer.make_way(self.node.now_ns, self.node.term);
             }
             self.node.send(message.sender, reply(granted));

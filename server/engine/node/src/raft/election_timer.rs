@@ -14,6 +14,7 @@ pub struct ElectionTimer {
     /// How much longer this node waits for a leader, because its links are slow.
     pub extra_ns: u64,
     made_way_term: Option<u64>,
+    withdrew_term: Option<u64>,
     timing: Timing,
     entropy: Entropy,
     was_stalled: bool,
@@ -28,6 +29,7 @@ impl ElectionTimer {
             sync_ns: 0,
             extra_ns: 0,
             made_way_term: None,
+            withdrew_term: None,
             timing,
             entropy,
             was_stalled: false,
@@ -63,6 +65,16 @@ impl ElectionTimer {
             let patience_ns = (2 * self.sync_ns).min(self.timing.patience_max_ns);
             self.deadline_ns = self.deadline_ns.max(now_ns + patience_ns);
         }
+    }
+
+    /// Restart the timer and return true, if a pre-candidate should leave a rival its turn. On slow links, the nodes'
+    /// timeouts differ by less than a message takes. Like `make_way`, this happens only once in each term.
+    pub fn withdraw(&mut self, now_ns: u64, term: u64) -> bool {
+        if self.extra_ns == 0 || self.withdrew_term.replace(term) == Some(term) {
+            return false;
+        }
+        self.restart(now_ns);
+        true
     }
 
     pub fn heard(&mut self, now_ns: u64) {

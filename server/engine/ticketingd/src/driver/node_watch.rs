@@ -230,7 +230,6 @@ impl NodeWatch {
         // The checks are counted, so those that a stall has missed must not follow at once.
         self.check_at_ns = Some((due_ns + SECOND).max(now + SECOND / 2));
         self.check_reverted(node, now);
-        node.measured(peers.to_majority_ns(peers.slot()));
         self.network.check(Findings::of(peers, node.raft()), &mut node.serving.log, now);
         self.check_readiness(node, peers, now);
     }

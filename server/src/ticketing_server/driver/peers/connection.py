@@ -375,6 +375,7 @@ class Pair:
             if answer := self.round_trip.receive(kind, body, clock_ns()):
                 self._write(CONTROL, answer)
             else:
+                self._peers.echoed()
                 self._peers.answered(self.control, self.round_trip.asked_ns)
             return
         message = frames.decode(kind, body, self.hello.node_id, self._peers.settings.node_id)

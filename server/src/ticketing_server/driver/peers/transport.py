@@ -39,7 +39,7 @@ from ticketing_server.peers.handshake import (
 )
 from ticketing_server.peers.messages import PeerHello
 from ticketing_server.peers.relays import relayed_client
-from ticketing_server.peers.round_trips import of_majority
+from ticketing_server.peers.round_trips import lately_to_majority, of_majority
 from ticketing_server.raft.messages import COPIED_TERM, InstallSnapshot, Reverted
 from ticketing_server.settings.addresses import Address
 
@@ -165,6 +165,11 @@ class Peers:
             return of_majority(self.round_trips_ns().values(), len(self.settings.addresses))
         pair = self._pairs.get(slot)
         return 0 if pair is None else pair.round_trip.peer_to_majority_ns
+
+    def echoed(self) -> None:
+        """Update the node's extra after a peer has answered an echo."""
+        round_trips = (pair.round_trip for pair in self._pairs.values())
+        self.host.node.measured(lately_to_majority(round_trips, len(self.settings.addresses)))
 
     def secrets_differ(self) -> bool:
         """Return whether a handshake has just failed because of the cluster secret."""

@@ -352,6 +352,8 @@ impl Peers {
                 }
                 Ok(Some(News::Answered(asked_ns))) => {
                     let (said, address) = (pair.card.clone(), pair.address().to_owned());
+                    let lately_ns = self.pairs.values().filter_map(|pair| pair.round_trip.lately_ns());
+                    node.measured(of_majority(lately_ns.collect(), self.slots()));
                     self.answered(node, &said, &address, asked_ns, now);
                 }
             }
