@@ -6,12 +6,15 @@ import os
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from threading import current_thread, main_thread
+from threading import Event, current_thread, main_thread
 from typing import Any
 
 import pytest
 from ticketing_server.driver.disk.real_directory import RealDirectory
+from ticketing_server.driver.disk.space import Space
 from ticketing_server.storage.store import MIB
+
+from tests.patience import WAIT_S
 
 
 @pytest.fixture
@@ -43,6 +46,25 @@ def test_space_is_freed_gradually_in_the_background_once_the_deletion_is_durable
     monkeypatch.setattr(os, "fdatasync", fdatasync)
     delete(directory)
     assert synced == ["directory", 5, 3, 1]
+
+
+def test_the_next_segment_waits_for_deleted_files_only_if_it_needs_their_space(
+    directory: RealDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    may_free, pieces = Event(), []
+
+    def fdatasync(_fd: int) -> None:
+        if current_thread() is not main_thread():
+            pieces.append(may_free.wait(WAIT_S / 3))
+
+    monkeypatch.setattr(os, "fdatasync", fdatasync)
+    directory.unlink("large")
+    space = Space(directory.free_bytes)
+    space.reserved_bytes = 0
+    directory.create("next", min(MIB, space.for_segment()))
+    may_free.set()
+    space.reserved_bytes = 1 << 62
+    assert (space.for_segment(), pieces) == (0, [True] * 3)
 
 
 def test_a_hard_link_keeps_its_contents(directory: RealDirectory, tmp_path: Path) -> None:

@@ -135,10 +135,13 @@ class RealDirectory:
             is_same = error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
         return not is_same
 
-    def free_bytes(self) -> int:
-        """Return the free space on the disk, including that of deleted files."""
-        if self._freeing is not None:
+    def free_bytes(self, wanted: int = sys.maxsize) -> int:
+        """Return the free space on the disk. Below `wanted`, wait for that of deleted files too."""
+        if self._freeing is not None and self._free_now() <= wanted:
             self._freeing.join()
+        return self._free_now()
+
+    def _free_now(self) -> int:
         with suppress(OSError):
             found = os.fstatvfs(self._fd)
             if found.f_blocks:  # Some file systems report no size.
@@ -167,15 +170,17 @@ class RealDirectory:
     def create(self, name: str, size: int) -> None:
         """Create a file, and fill it with zeros to reserve the disk space."""
         self._forget(name)
-        if self._freeing is not None:
-            # If the disk is nearly full, the new file needs the space of the deleted ones.
-            self._freeing.join()
+        # A file that begins empty, such as a snapshot, may need all space of the deleted ones.
+        self.free_bytes(size or sys.maxsize)
         fd = self._open(name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
         try:
             pace = Pace(fd, _CHUNK)
             for offset in range(0, size, _CHUNK):
                 _write(fd, offset, _ZEROS[: size - offset])
                 pace.changed(_CHUNK)
+        except OSError:
+            self.free_bytes()  # The free space doesn't show a quota, so the next try may need more.
+            raise
         finally:
             self._reserve.close(fd)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 
 from ticketing_server.storage.store import DEFAULT_SIZES
@@ -13,19 +14,20 @@ _SEGMENT_PART = 4
 class Space:
     """The event loop sets `reserved_bytes`. The methods may block, so other threads call them."""
 
-    def __init__(self, free_bytes: Callable[[], int]) -> None:
-        """`free_bytes` returns the free space on the disk."""
+    def __init__(self, free_bytes: Callable[[int], int]) -> None:
+        """`free_bytes` is `RealDirectory.free_bytes`."""
         self.reserved_bytes: int | None = None
         """See `ClusterNode.reserved_bytes`."""
         self._free_bytes = free_bytes
 
-    def left(self) -> int:
-        """Return the free space that no snapshot needs."""
-        return max(0, self._free_bytes() - (self.reserved_bytes or 0))
+    def left(self, wanted: int = sys.maxsize) -> int:
+        """Return the free space that no snapshot needs. Above `wanted`, there may be more."""
+        reserved = self.reserved_bytes or 0
+        return max(0, self._free_bytes(wanted + reserved) - reserved)
 
     def for_segment(self) -> int:
         """See `Store.room`."""
         if self.reserved_bytes is None:
             # A restarted node can't apply its log, and so replace it, until it takes new entries.
             return DEFAULT_SIZES.first
-        return self.left() // _SEGMENT_PART
+        return self.left(_SEGMENT_PART * DEFAULT_SIZES.largest) // _SEGMENT_PART

@@ -62,7 +62,7 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
     directory.hold(only_check)?;
     let directory = Arc::new(directory);
     let (measured, watched) = (directory.clone(), directory.clone());
-    let space = Arc::new(Space::new(move || measured.free_bytes()));
+    let space = Arc::new(Space::new(move |wanted| measured.free_bytes(wanted)));
     Ok(Locked { directory, is_gone: Arc::new(move || watched.is_gone()), space })
 }
 
@@ -131,9 +131,15 @@ impl RealDirectory {
         }
     }
 
-    /// Return the free space on the disk, including that of deleted files.
-    fn free_bytes(&self) -> usize {
-        self.freeing.wait();
+    /// Return the free space on the disk. Below `wanted`, wait for that of deleted files too.
+    fn free_bytes(&self, wanted: usize) -> usize {
+        if self.free_now() <= wanted {
+            self.freeing.wait();
+        }
+        self.free_now()
+    }
+
+    fn free_now(&self) -> usize {
         // Some file systems report no size.
         let Some(found) = fstatvfs(&self.folder).ok().filter(|found| found.f_blocks > 0) else { return usize::MAX };
         let blocks = if rustix::process::geteuid().is_root() { found.f_bfree } else { found.f_bavail };
@@ -206,15 +212,16 @@ impl Directory for RealDirectory {
 
     fn create(&self, name: &str, size: usize) -> io::Result<()> {
         self.forget(name);
-        // If the disk is nearly full, the new file needs the space of the deleted ones.
-        self.freeing.wait();
+        // A file that begins empty, such as a snapshot, may need all space of the deleted ones.
+        self.free_bytes(if size == 0 { usize::MAX } else { size });
         let file = self.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)?;
         let (zeros, mut pace) = (vec![0; size.min(CHUNK_BYTES)], Pace::new(&file, PIECE_BYTES));
-        for offset in (0..size).step_by(CHUNK_BYTES) {
+        let filled = (0..size).step_by(CHUNK_BYTES).try_for_each(|offset| {
             file.write_all_at(&zeros[..CHUNK_BYTES.min(size - offset)], offset as u64)?;
-            pace.changed(CHUNK_BYTES)?;
-        }
-        Ok(())
+            pace.changed(CHUNK_BYTES)
+        });
+        // The free space doesn't show a quota, so the next try may need more.
+        filled.inspect_err(|_| self.freeing.wait())
     }
 
     fn write_at(&self, name: &str, offset: usize, data: &[u8]) -> io::Result<()> {

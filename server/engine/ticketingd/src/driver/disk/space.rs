@@ -10,12 +10,13 @@ const NOTHING: usize = usize::MAX;
 
 /// The event loop calls `reserve`. The other methods may block.
 pub struct Space {
-    free_bytes: Box<dyn Fn() -> usize + Send + Sync>,
+    /// See `RealDirectory::free_bytes`.
+    free_bytes: Box<dyn Fn(usize) -> usize + Send + Sync>,
     reserved_bytes: AtomicUsize,
 }
 
 impl Space {
-    pub fn new(free_bytes: impl Fn() -> usize + Send + Sync + 'static) -> Self {
+    pub fn new(free_bytes: impl Fn(usize) -> usize + Send + Sync + 'static) -> Self {
         Space { free_bytes: Box::new(free_bytes), reserved_bytes: NOTHING.into() }
     }
 
@@ -30,7 +31,12 @@ impl Space {
 
     /// Return the free space that no snapshot needs.
     pub fn left(&self) -> usize {
-        (self.free_bytes)().saturating_sub(self.reserved_bytes().unwrap_or(0))
+        self.left_for(usize::MAX)
+    }
+
+    fn left_for(&self, wanted: usize) -> usize {
+        let reserved = self.reserved_bytes().unwrap_or(0);
+        (self.free_bytes)(wanted.saturating_add(reserved)).saturating_sub(reserved)
     }
 
     /// See `Store::room`.
@@ -38,7 +44,7 @@ impl Space {
         match self.reserved_bytes() {
             // A restarted node can't apply its log, and so replace it, until it takes new entries.
             None => Sizes::default().first,
-            Some(_) => self.left() / SEGMENT_PART,
+            Some(_) => self.left_for(SEGMENT_PART * Sizes::default().largest) / SEGMENT_PART,
         }
     }
 }
