@@ -146,3 +146,13 @@ def test_after_a_failed_replay_the_next_snapshot_is_made_from_memory(
     assert host.node.snapshot_failed(begun[0][1], network.now)
     work(network, host, 5, 10)
     assert host.node.raft.log.base_index == host.disk.snapshot.index
+
+
+def test_the_reserve_covers_waiting_sets() -> None:
+    network, host = alone()
+    peered, _ = host.welcome(client=1)
+    fields = {"wait_ms": 60_000, "lease_ms": 60_000, "keys": [b"%0128d" % n for n in range(16)]}
+    for number in range(1, 30):
+        host.request(peered, "acquire_set", request_id=number, **fields)
+        network.settle()
+    assert 50_000 < len(b"".join(host.node.replica.table.pieces())) <= host.node.reserved_bytes

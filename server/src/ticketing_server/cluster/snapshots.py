@@ -13,6 +13,7 @@ from typing import NamedTuple
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.log_room import DUE, LATE, LogRoom
 from ticketing_server.cluster.replica import Replica
+from ticketing_server.cluster.snapshot_sizes import COST_BYTES, WAITING_SET_BYTES
 from ticketing_server.cluster.values import Compacted, SnapshotPolicy
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import Entry, Snapshot
@@ -20,8 +21,6 @@ from ticketing_server.table.deadlines import NEVER
 
 _QUICK_COSTS = 5
 """A copy of up to this many times `SnapshotPolicy.copy_cost` is too short to cause an election."""
-_BYTES_PER_COST = 1_000
-"""The most that a unit of `Table.copy_cost` adds to a snapshot, apart from waiting sets."""
 _RETRY_NS = 10**9
 
 
@@ -105,7 +104,9 @@ class Snapshots:
         """The disk space that the next snapshot may need, or None if it would free nothing."""
         if self._unstored is None and self._replica.index <= self._raft.log.base_index:
             return None
-        return max(self._file_bytes, _BYTES_PER_COST * self._replica.table.copy_cost())
+        table = self._replica.table
+        for_sets = (WAITING_SET_BYTES - COST_BYTES) * table.waiting_sets
+        return max(self._file_bytes, COST_BYTES * table.copy_cost() + for_sets)
 
     def file_is_bad(self, index: int) -> bool:
         """Replace the file of the snapshot at `index` from memory. Return False if that is done or

@@ -23,6 +23,7 @@ from ticketing_server.settings.cluster import (
     cluster_warnings,
     with_cluster_defaults,
 )
+from ticketing_server.settings.disk_size import small_disk_warnings
 from ticketing_server.settings.memory import with_max_memory
 from ticketing_server.settings.open_ports import open_ports
 from ticketing_server.settings.permissions import unreadable
@@ -301,6 +302,8 @@ def _warnings(given: Given, settings: Settings) -> list[str]:
             )
     if settings.data_dir is None:
         found += _unused_data(given.env.get("STATE_DIRECTORY", ""))
+    else:
+        found += small_disk_warnings(settings.data_dir, settings.limits)
     known = {setting.env for setting in SETTINGS} | _OTHER_ENV
     for name in sorted(given.env):
         if name.startswith(ENV_PREFIX) and trimmed(name) not in known:

@@ -25,7 +25,7 @@ from tests.programs.durable_servers import (
 from tests.programs.flood import acquire, cancel, flooder, long_keys
 from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import injected
-from tests.programs.servers import Cluster, Server, gauge, state
+from tests.programs.servers import Cluster, Server, gauge, run, state
 from tests.programs.small_disks import MIB, directory_bound, small_disk
 
 pytestmark = pytest.mark.slow
@@ -103,6 +103,41 @@ def test_a_log_that_cannot_grow_for_lack_of_inodes_says_so(
                 (disk.inside / str(number)).touch()
         fill_log(server, lambda: NO_SPACE in server.log)
         assert "no free inodes" in server.logged(NO_SPACE)
+
+
+def test_a_disk_that_is_too_small_for_the_limits_draws_a_warning(
+    program: list[str], tmp_path: Path
+) -> None:
+    warning, data = "at least 4566 MiB", tmp_path / "disk/data"
+    with small_disk(tmp_path / "disk", 64) as disk:
+        inside = [*disk.prefix, *program]
+        done = run("--check", "--listen=127.0.0.1:0", f"--data-dir={data}", program=inside)
+        assert (done.returncode, warning in done.stderr) == (0, True), done.stderr
+        with durable(data, inside) as server:
+            server.logs(f"warning.*{warning}")
+
+
+def test_the_least_disk_is_enough_for_a_table_at_its_limits(
+    program: list[str], tmp_path: Path
+) -> None:
+    limits = {"max_waiters": "15000", "max_held_keys": "100", "max_connections": "100"}
+    keys = [b"%0128d" % key for key in range(16)]
+    with (
+        small_disk(tmp_path / "disk", 126) as disk,
+        durable(tmp_path / "disk/data", [*disk.prefix, *program], **KEEPS_WAITERS, **limits) as it,
+    ):
+        hold_sets(it, 1)
+        with flooder(it) as client:
+            client.socket.sendall(b"".join(acquire(100 + at, *keys) for at in range(15_000)))
+            client.execute([acquire(1, keys[0], wait_ms=0)])
+        for _ in range(2):
+            seen = it.log.count(NO_SPACE)
+            fill_log(it, lambda seen=seen: it.log.count(NO_SPACE) > seen)
+            eventually(lambda: is_held(it, keys[0]), "it serves again")
+        assert gauge(it, "waiters") == 15_000
+        it.kill()
+        it.start()
+    assert "MiB" not in it.logged("warning settings")
 
 
 def test_a_server_recovers_from_a_disk_that_its_log_has_filled(

@@ -19,8 +19,10 @@ const COUNT_END: u64 = 1 << 62;
 pub const TOKEN_END: u64 = 3 * COUNT_END;
 
 /// The most that a key or a shared ticket, and a unit of `Replica::copy_cost`, add to a snapshot.
-const KEY_BYTES: usize = 200;
-const COST_BYTES: usize = 1_000;
+pub const KEY_BYTES: usize = 200;
+pub const COST_BYTES: usize = 1_000;
+/// The most that a waiter for several keys adds.
+pub const WAITING_SET_BYTES: usize = 2_150;
 
 pub type Checksum = [u8; CHECKSUM_BYTES];
 
@@ -128,9 +130,11 @@ impl Replica {
         self.table.waiters.len() + self.table.connections.len()
     }
 
-    /// Return the most that `dump` needs, apart from waiting sets.
+    /// Return the most that `dump` needs.
     pub fn most_bytes(&self) -> usize {
-        KEY_BYTES * (self.table.keys.len() + self.table.sharing.tickets) + COST_BYTES * self.copy_cost()
+        KEY_BYTES * (self.table.keys.len() + self.table.sharing.tickets)
+            + COST_BYTES * self.copy_cost()
+            + (WAITING_SET_BYTES - COST_BYTES) * self.table.waiting_sets
     }
 
     fn head(&self) -> Vec<u8> {

@@ -4,6 +4,8 @@ pub mod access;
 pub mod admin;
 pub mod as_written;
 pub mod cluster;
+#[cfg(unix)]
+mod disk_size;
 pub mod doors;
 pub mod error;
 pub(crate) mod lines;
@@ -168,6 +170,8 @@ impl Settings {
         found.extend(self.admin.warnings(given, self.status.has_console));
         found.extend(self.memory.warnings(allowed_memory));
         found.extend(self.data_dir.is_none().then(unused_data).flatten());
+        #[cfg(unix)]
+        found.extend(self.data_dir.as_ref().and_then(|path| disk_size::warning(path, &self.limits)));
         [found, given.warnings.clone()].concat()
     }
 }
