@@ -15,7 +15,13 @@ from pathlib import Path
 from signal import SIGKILL
 
 from ticketing_server.driver.environment import clean_environment
-from ticketing_server.testing import Certificates, ClusterProcesses, free_ports, make_certificates
+from ticketing_server.testing import (
+    Certificates,
+    ClusterProcesses,
+    ServerProcess,
+    free_ports,
+    make_certificates,
+)
 
 from measure import servers
 from measure.servers import BenchError
@@ -38,6 +44,8 @@ class Cluster:
     """The index of the node that was the leader when start-up finished."""
     ca: Path | None = None
     """The authority of the nodes' certificate, if they use TLS."""
+    nodes: Sequence[ServerProcess] = ()
+    """Only Ticketing has these."""
 
 
 @contextmanager
@@ -131,9 +139,8 @@ def ticketing(
             node.program[:0] = prefix
         ours.start()
         pids = tuple(node.pid for node in ours.nodes)
-        yield Cluster(
-            "ticketing", ours.addresses, pids, ours.leader(unanimous=True), tls.ca if tls else None
-        )
+        leader, ca = ours.leader(unanimous=True), tls.ca if tls else None
+        yield Cluster("ticketing", ours.addresses, pids, leader, ca, ours.nodes)
 
 
 def _wait_for_etcd(

@@ -17,6 +17,7 @@ from measure import (
     disk_figures,
     hand_off_figures,
     herd_figure,
+    large_table_figures,
     load,
     redis_figures,
     servers,
@@ -190,6 +191,7 @@ def _memory_figures(suffix: str, key_bytes: str) -> tuple[Figure, ...]:
 
 FIGURES: tuple[Figure, ...] = (
     *steady_figures.FIGURES,
+    *large_table_figures.FIGURES,
     *redis_figures.FIGURES,
     *daemon_figures.FIGURES,
     *disk_figures.FIGURES,

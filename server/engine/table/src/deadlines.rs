@@ -46,13 +46,15 @@ pub struct Deadlines {
     fresh: usize,
     /// The heaps that no longer receive entries, oldest first.
     older: VecDeque<Heap>,
+    /// The first entry and the position of each older heap that has one, so that nothing scans them all.
+    firsts: BinaryHeap<(Reverse<Entry>, usize)>,
     /// A lower bound on all deadlines: no item expires before this time.
     pub floor_ns: u64,
 }
 
 impl Deadlines {
     pub fn new() -> Self {
-        Deadlines { newest: Heap::new(), fresh: 0, older: VecDeque::new(), floor_ns: 0 }
+        Deadlines { newest: Heap::new(), fresh: 0, older: VecDeque::new(), firsts: BinaryHeap::new(), floor_ns: 0 }
     }
 
     #[inline(always)]
@@ -60,9 +62,21 @@ impl Deadlines {
         if self.newest.len() == HEAP_ENTRIES {
             self.older.push_back(take(&mut self.newest));
             self.fresh = 0;
+            self.list_firsts();
         }
         self.fresh += 1;
         self.newest.push(Reverse(Entry { due_ns, order, item }));
+    }
+
+    #[cold]
+    fn list_firsts(&mut self) {
+        self.firsts.clear();
+        self.firsts.extend(self.older.iter().enumerate().filter_map(|(at, heap)| Some((*heap.peek()?, at))));
+    }
+
+    /// Return the first entry of all heaps, which may be stale.
+    fn peek(&self) -> Option<Reverse<Entry>> {
+        self.newest.peek().copied().max(self.firsts.peek().map(|&(first, _)| first))
     }
 
     /// The memory of the heaps that no longer receive entries.
@@ -73,8 +87,7 @@ impl Deadlines {
     /// Return a lower bound on the earliest deadline. The value is exact unless the first entry is
     /// stale.
     pub fn earliest_ns(&self) -> u64 {
-        let firsts = self.older.iter().chain([&self.newest]).filter_map(Heap::peek);
-        firsts.map(|Reverse(entry)| entry.due_ns.max(self.floor_ns)).min().unwrap_or(NEVER)
+        self.peek().map_or(NEVER, |Reverse(entry)| entry.due_ns.max(self.floor_ns))
     }
 
     /// If the earliest deadline has passed, return that deadline and its item's index.
@@ -87,14 +100,21 @@ impl Deadlines {
     /// Return the first valid entry. Stale entries ahead of it are removed, so `earliest_ns` is
     /// exact afterwards.
     fn first(&mut self, is_valid: impl Fn(&Entry) -> bool) -> Option<Entry> {
-        loop {
-            let heap = self.older.iter_mut().chain([&mut self.newest]).max_by_key(|heap| heap.peek().copied())?;
-            let Reverse(first) = *heap.peek()?;
-            if is_valid(&first) {
-                return Some(first);
-            }
+        let skip_stale = |heap: &mut Heap| {
             while heap.peek().is_some_and(|Reverse(entry)| !is_valid(entry)) {
                 heap.pop();
+            }
+        };
+        loop {
+            let first = self.peek()?;
+            if is_valid(&first.0) {
+                return Some(first.0);
+            }
+            if self.newest.peek() == Some(&first) {
+                skip_stale(&mut self.newest);
+            } else if let Some((_, at)) = self.firsts.pop() {
+                skip_stale(&mut self.older[at]);
+                self.firsts.extend(self.older[at].peek().map(|&next| (next, at)));
             }
         }
     }
@@ -114,6 +134,7 @@ impl Deadlines {
             }
             let is_newest = self.older.is_empty();
             let mut entries = self.older.pop_front().unwrap_or_else(|| take(&mut self.newest)).into_vec();
+            self.list_firsts();
             entries.retain(|Reverse(entry)| is_valid(entry));
             // Duplicates arise if a client repeats a request within one batch.
             entries.sort_unstable_by_key(|&Reverse(entry)| entry);
@@ -129,6 +150,20 @@ impl Deadlines {
         // A small heap keeps its memory, so that steady traffic allocates nothing.
         if valid < STALE_MIN && self.newest.len() < 4 * STALE_MIN && self.newest.capacity() > HEAP_ENTRIES / 2 {
             self.newest.shrink_to_fit();
+        }
+    }
+}
+
+#[test]
+fn entries_of_many_heaps_come_out_in_order_while_the_heaps_are_tidied() {
+    const COUNT: u64 = 100_003;
+    let mut deadlines = Deadlines::new();
+    (0..COUNT).for_each(|order| deadlines.add(order * 7_919 % COUNT, order, 0));
+    for next in (0..COUNT).step_by(3) {
+        let is_valid = |entry: &Entry| entry.due_ns >= next && entry.due_ns % 3 == 0;
+        assert_eq!((deadlines.first_due(NEVER, is_valid), deadlines.earliest_ns()), (Some((next, 0)), next));
+        if next % 1_000 == 0 {
+            deadlines.tidy((COUNT - next) as usize / 3, 0, is_valid);
         }
     }
 }
