@@ -6,7 +6,7 @@ mod node;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use ticketing_node::dispatcher::{close_reason, Dispatcher, Mode};
+use ticketing_node::dispatcher::{close_reason, Dispatcher, Mode, Totals};
 use ticketing_table::constants_gen::{error, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG};
 use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
 use ticketing_table::table::Table;
@@ -85,9 +85,10 @@ fn seconds(ns: u64) -> f64 {
 pub fn render(core: &impl Backend, process: &Process, usage: &[(&'static str, &str, f64)], now: u64) -> String {
     let (mut page, dispatcher) = (Page::default(), core.view());
     server(&mut page, core, process, now);
-    requests(&mut page, dispatcher.table());
+    let totals = dispatcher.mode.totals();
+    requests(&mut page, &totals);
     table(&mut page, dispatcher.table(), dispatcher.mode.table_time(now));
-    connections(&mut page, dispatcher);
+    connections(&mut page, dispatcher, &totals);
     if let Some(node) = core.report(now) {
         node::write(&mut page, &node, now);
     }
@@ -128,8 +129,7 @@ fn server(page: &mut Page, core: &impl Backend, process: &Process, now: u64) {
     }
 }
 
-fn requests(page: &mut Page, table: &Table) {
-    let counts = &table.counts;
+fn requests(page: &mut Page, counts: &Totals) {
     page.metric(m::REQUESTS_TOTAL);
     for (op, answers) in OPS.into_iter().zip(counts.results) {
         for (result, count) in ANSWERS.into_iter().zip(answers) {
@@ -145,9 +145,8 @@ fn requests(page: &mut Page, table: &Table) {
             }
         }
     }
-    let grants = table.last_token + 1 - table.first_token;
     page.metric(m::GRANTS_TOTAL);
-    page.by("path", [("immediate", grants - counts.handoffs), ("handoff", counts.handoffs)]);
+    page.by("path", [("immediate", counts.grants - counts.handoffs), ("handoff", counts.handoffs)]);
     page.metric(m::TICKETS_ENDED_TOTAL).by("reason", ENDS.into_iter().zip(counts.ended));
     page.metric(m::WAIT_SECONDS);
     for (result, histogram) in WAITS.into_iter().zip(&counts.waits) {
@@ -172,11 +171,11 @@ fn table(page: &mut Page, table: &Table, now: u64) {
     page.is(seconds(oldest_ns));
 }
 
-fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S, impl Mode>) {
+fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S, impl Mode>, totals: &Totals) {
     let counters = &dispatcher.counters;
     let mut errors = counters.errors.clone();
-    errors.insert(ERROR_LEASE_TOO_LONG, dispatcher.table().counts.leases_too_long);
-    *errors.entry(ERROR_FORBIDDEN).or_default() += dispatcher.table().counts.forbidden;
+    errors.insert(ERROR_LEASE_TOO_LONG, totals.leases_too_long);
+    *errors.entry(ERROR_FORBIDDEN).or_default() += totals.forbidden;
     let errors = (0..=u8::MAX).filter_map(|code| Some((error(code)?.0, errors.get(&code).copied().unwrap_or(0))));
     page.metric(m::ERRORS_TOTAL).by("code", errors);
     page.metric(m::CONNECTIONS);

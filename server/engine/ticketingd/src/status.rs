@@ -43,6 +43,7 @@ pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_l
     let (dispatcher, table, pause) = (core.view(), core.view().table(), core.pause(now));
     let node = core.report(now);
     let mode = node.as_ref().map_or("memory", |node| if node.is_in_cluster { "cluster" } else { "durable" });
+    let totals = dispatcher.mode.totals();
     let mut languages = BTreeMap::new();
     for (&(_, _, language), count) in dispatcher.counters.welcomed.iter().filter(|(_, &count)| count > 0) {
         *languages.entry(language).or_insert(0) += count;
@@ -70,9 +71,9 @@ pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_l
         .with("connections", languages.values().sum::<u64>())
         .with("connections_by_language", Object::new().with_all(languages))
         .with("handshakes", dispatcher.handshakes.len())
-        .with("grants_total", table.last_token + 1 - table.first_token)
-        .with("requests_total", table.counts.results.as_flattened().iter().sum::<u64>())
-        .with("tickets_ended_total", Object::new().with_all(ENDS.into_iter().zip(table.counts.ended)))
+        .with("grants_total", totals.grants)
+        .with("requests_total", totals.requests())
+        .with("tickets_ended_total", Object::new().with_all(ENDS.into_iter().zip(totals.ended)))
         .with("uptime_s", seconds(uptime_ns / MS))
 }
 

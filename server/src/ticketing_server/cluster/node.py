@@ -506,6 +506,8 @@ class ClusterNode:
         return self.raft.role != LEADER or self.raft.is_confirmed
 
     def _apply(self, entry: Entry) -> None:
+        if self.readiness.has_been_current or entry.term == self._leading_term:
+            self.serving.totals.begin_counting()
         proposed = self._proposals.take(entry.index)
         if proposed is None:
             # No client of this node is waiting for this entry's replies, so they can be discarded.

@@ -20,7 +20,9 @@ from ticketing_server.cluster.turn_queue import TurnQueue
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.base import PART_BYTES, SECOND, BaseDispatcher, new_output
 from ticketing_server.dispatcher.connections import ENDING, Connection, named
-from ticketing_server.dispatcher.interface import Output
+from ticketing_server.dispatcher.interface import Counters, Output
+from ticketing_server.dispatcher.queries import counters
+from ticketing_server.dispatcher.totals import Totals
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import SHARING_VERSION, Limits
@@ -88,6 +90,7 @@ class Serving(BaseDispatcher):
         place = STANDALONE if self._is_alone else Place(c.MODE_CLUSTER, settings.slot)
         super().__init__(sessions, place)
         self._leadership = leadership
+        self.totals = Totals(replica.table)
         self.install(replica)
         self.leader_info = ALONE if self._is_alone else NOBODY
         self._advertised_id = b""
@@ -123,6 +126,7 @@ class Serving(BaseDispatcher):
     def install(self, replica: Replica) -> None:
         """Serve from this replica, which comes from a snapshot."""
         self._replica, self.table = replica, replica.table
+        self.totals.install(replica.table)
 
     def add_event(self, name: str, **fields: object) -> None:
         """Add one of the node's own events to those that `take_events` returns."""
@@ -271,6 +275,10 @@ class Serving(BaseDispatcher):
         self.queue.add(batches.force_release(token, key))
         return True
 
+    def counters(self) -> Counters:
+        """See `Dispatcher.counters`."""
+        return counters(self, self.totals.counts())
+
     def keep_alive(self, connection: int, now_ns: int) -> bool:
         """See `Dispatcher.keep_alive`."""
         idle = self._direct.get(connection)
@@ -345,7 +353,7 @@ class Serving(BaseDispatcher):
         role, _, leader = self.leader_info
         host = "" if connection.peer.transport == "unix" else host_of(connection.peer.address)
         if role == c.ROLE_LEADER:
-            self.redirects.leader_welcomes += 1
+            self.redirects.leader_welcomes += not connection.peer.is_relayed
         elif role == c.ROLE_FOLLOWER and self.redirects.add(
             link.client, connection.hello_number, connection.heard_ns, host
         ):

@@ -30,6 +30,7 @@ from ticketing_server.protocol.constants_gen import (
     SET_KEYS_MAX,
 )
 from ticketing_server.table.interface import Table, TicketRecord, WaiterRecord
+from ticketing_server.table.reports import TableCounts
 
 LOOKS_PER_STEP = 4_096
 """The number of keys to scan per step. Each step takes a few milliseconds."""
@@ -88,7 +89,7 @@ class Inspectable(ABC):
 
     def counters(self) -> Counters:
         """See `Dispatcher.counters`."""
-        return counters(self)
+        return counters(self, self.table.counts())
 
 
 def walk_tickets(
@@ -319,9 +320,8 @@ def _waiter_info(dispatcher: Inspectable, waiter: WaiterRecord) -> WaiterInfo:
     )
 
 
-def counters(dispatcher: Inspectable) -> Counters:
+def counters(dispatcher: Inspectable, table: TableCounts) -> Counters:
     """Return the current metric values; see `Dispatcher.counters`."""
-    table = dispatcher.table.counts()
     oldest = next(dispatcher.table.scan_waiters(1), None)
     began_ns = dispatcher.table.oldest_began_ns()
     errors = dict(dispatcher.errors)

@@ -20,7 +20,7 @@ use super::relaying::{host_of, SOCKETS_PER_RELAY};
 use super::replica::Replica;
 use super::turn_queue::{TurnQueue, TurnRun};
 use super::values::NodeSettings;
-use crate::dispatcher::{Connection, Dispatcher, LastFrame, Limits, Mode, Secret, PART_BYTES};
+use crate::dispatcher::{Connection, Dispatcher, LastFrame, Limits, Mode, Secret, Totals, PART_BYTES};
 use crate::fields::hex;
 use crate::frames::{self, Authority, Refusal};
 use crate::log::{Level, Log, Value};
@@ -53,6 +53,8 @@ pub struct Serving {
     /// The connections that the last entry has answered.
     pub(super) answered: Vec<u64>,
     replica: Replica,
+    /// What to subtract from the table's counters, or None while the node replays the past.
+    baseline: Option<Totals>,
     is_alone: bool,
     is_disk_full: bool,
     /// Whether `check_held_keys` last found more held keys than their limit allows.
@@ -84,6 +86,11 @@ impl Serving {
         self.is_overfull = is_up_to_date && table.held_keys as u64 > table.limits.held_keys();
     }
 
+    /// Report the events of the entries that are applied from now on. Only the first call has an effect.
+    pub(super) fn begin_counting(&mut self) {
+        self.baseline.get_or_insert_with(|| Totals::since(&self.replica.table, &Totals::default()));
+    }
+
     fn refuses_all(&self) -> bool {
         self.is_disk_full && self.is_alone
     }
@@ -113,6 +120,10 @@ impl Mode for Serving {
         &self.replica.table
     }
 
+    fn totals(&self) -> Totals {
+        self.baseline.as_ref().map_or_else(Totals::default, |baseline| Totals::since(self.table(), baseline))
+    }
+
     fn table_time(&self, _: u64) -> u64 {
         self.cluster_time_ns
     }
@@ -137,7 +148,7 @@ impl Mode for Serving {
             serving.serve(connection);
         }
         let identity = connection.identity.as_ref().expect("a welcomed client");
-        serving.redirects.leader_welcomes += u64::from(authority.role == ROLE_LEADER);
+        serving.redirects.leader_welcomes += u64::from(authority.role == ROLE_LEADER && !connection.is_relayed);
         let host = if connection.transport == "unix" { "" } else { host_of(&connection.peer) };
         if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now, host) {
             let text = format!(
@@ -214,6 +225,7 @@ impl<S> Dispatcher<S, Serving> {
             full_cause: DISK_FULL.into(),
             cluster_time_ns: replica.stamp,
             replica,
+            baseline: None,
             queue: TurnQueue::new(if settings.is_durable_alone { TURN_WORK_MAX } else { WORK_MAX }),
             leading_term: 0,
             term_version: settings.table_version,
@@ -302,6 +314,9 @@ impl<S> Dispatcher<S, Serving> {
     }
 
     pub(super) fn install(&mut self, replica: Replica) {
+        if self.mode.baseline.is_some() {
+            self.mode.baseline = Some(Totals::since(&replica.table, &self.mode.totals()));
+        }
         self.mode.replica = replica;
     }
 

@@ -65,6 +65,8 @@ pub struct Connection<S> {
     /// reused, so replies for a closed connection can't reach its successor.
     pub number: u64,
     pub peer: String,
+    /// Whether a follower has passed this connection on. The driver sets it.
+    pub is_relayed: bool,
     pub(crate) transport: &'static str,
     pub(super) greeting: Greeting,
     pub(super) denial_delay_ns: u64,

@@ -3,7 +3,7 @@
 use ticketing_table::constants_gen::*;
 use ticketing_table::table::Table;
 
-use super::{Connection, Dispatcher};
+use super::{Connection, Dispatcher, Totals};
 
 #[derive(Clone, Copy)]
 pub struct Limits {
@@ -86,6 +86,11 @@ impl Secret {
 /// How requests reach the lock table: at once in `Memory`, and through the log in `cluster::serving`.
 pub trait Mode: Sized {
     fn table(&self) -> &Table;
+
+    /// Return what the table has counted while this process ran. No counter ever falls.
+    fn totals(&self) -> Totals {
+        Totals::since(self.table(), &Totals::default())
+    }
 
     /// Return the time on the clock by which the table's leases end.
     fn table_time(&self, now: u64) -> u64;

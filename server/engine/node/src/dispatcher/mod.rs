@@ -13,6 +13,7 @@ mod interface;
 mod memory;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -27,6 +28,7 @@ use self::buffers::Buffers;
 pub use self::connection::{Connection, Identity, State};
 pub use self::interface::{Limits, Mode, Secret};
 pub use self::memory::Memory;
+pub use self::totals::Totals;
 use crate::frames::{self, Authority, Refusal, NONCE_BYTES};
 use crate::log::{Fields, Level, Log, Value};
 use crate::SECOND;
@@ -156,6 +158,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             state: State::Greeted,
             number: 0,
             peer,
+            is_relayed: false,
             transport,
             greeting,
             denial_delay_ns: ns(delay_ms),

@@ -61,7 +61,7 @@ impl<C: Backend> Host<'_, C> {
             longest_queue: longest_queue as u64,
             oldest_waiter_age_ms: oldest_waiter.map_or(0, |it| self.table_time().saturating_sub(it.arrived_ns) / MS),
             connections: dispatcher.counters.welcomed.values().sum(),
-            grants: table.last_token + 1 - table.first_token,
+            grants: dispatcher.mode.totals().grants,
             loop_lag_us: self.loop_lag_ns / 1_000,
             members: status.as_ref().filter(|_| is_in_cluster).map_or(Vec::new(), members),
             checksum: status.as_ref().map_or(Vec::new(), |it| it.checksum.into()),

@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 
+use ticketing_node::dispatcher::Totals;
 use ticketing_node::json::Object;
 use ticketing_node::SECOND;
 use ticketing_table::counts::BOUNDS_NS;
@@ -32,17 +33,17 @@ pub struct History {
 
 impl History {
     /// Call this every `INTERVAL_NS`.
-    pub fn add(&mut self, table: &Table, now: u64) {
+    pub fn add(&mut self, table: &Table, totals: &Totals, now: u64) {
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
         self.samples.push_back(Sample {
             time_ns: now,
-            requests: table.counts.results.as_flattened().iter().sum(),
-            grants: table.last_token + 1 - table.first_token,
+            requests: totals.requests(),
+            grants: totals.grants,
             tickets: table.tickets.len(),
             waiters: table.waiters.len(),
-            waits: table.counts.waits[0].counts,
+            waits: totals.waits[0].counts,
         });
         self.json.take();
     }
@@ -96,16 +97,16 @@ mod tests {
 
     #[test]
     fn rates_and_waits_come_from_the_differences_and_a_reset_leaves_a_gap() {
-        let (mut history, mut table) = (History::default(), Table::new(0, Limits([0; 9])));
+        let (mut history, mut totals, table) = (History::default(), Totals::default(), Table::new(0, Limits([0; 9])));
         for (at, (requests, slow_waits)) in (0..).zip([(100, 5), (151, 5), (151, 15), (1, 1)]) {
-            (table.counts.results[0][0], table.counts.waits[0].counts[10]) = (requests, slow_waits);
-            history.add(&table, at * INTERVAL_NS);
+            (totals.results[0][0], totals.waits[0].counts[10]) = (requests, slow_waits);
+            history.add(&table, &totals, at * INTERVAL_NS);
             assert!(history.json().contains("\"tickets\": []") == (at == 0));
         }
         for series in ["\"requests_per_s\": [10.2, 0, null]", "p50_s\": [null, 1.75, null]", "[null, 2.485, null]"] {
             assert!(history.json().contains(series), "{}", &**history.json());
         }
-        (4..1000).for_each(|at| history.add(&table, at * INTERVAL_NS));
+        (4..1000).for_each(|at| history.add(&table, &totals, at * INTERVAL_NS));
         assert_eq!((history.samples.len() as u64 - 1) * INTERVAL_NS, 15 * 60 * SECOND);
     }
 

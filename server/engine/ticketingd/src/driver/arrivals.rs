@@ -56,6 +56,7 @@ impl<C: Core> Server<C> {
                 Arrival::Relayed(socket, address) => {
                     let (dispatcher, transport) = (self.core.dispatcher(), self.tls.as_ref().map_or("tcp", |_| "tls"));
                     let handle = dispatcher.open(socket, address, transport, system::random(), now);
+                    dispatcher.connections[handle].is_relayed = true;
                     dispatcher.connections[handle]
                         .socket
                         .reregister(self.poll.registry(), Source::Client(handle).into());

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use ticketing_node::dispatcher::Mode;
 use ticketing_node::json::Object;
 use ticketing_table::table::MS;
 
@@ -64,7 +65,7 @@ impl Console {
             let log = host.core.log_indexes();
             let is_replaying = log.applied < self.replay_until.min(log.last);
             if !is_replaying {
-                self.history.add(host.core.view().table(), now);
+                self.history.add(host.core.view().table(), &host.core.view().mode.totals(), now);
             }
             self.sample_at_ns = now + if is_replaying { INTERVAL_NS / 10 } else { INTERVAL_NS };
         }

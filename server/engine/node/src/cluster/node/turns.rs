@@ -183,6 +183,9 @@ impl<S> ClusterNode<S> {
 
     fn apply_entry(&mut self, entry: &Entry, now: u64) -> Result<(), String> {
         self.snapshots.count(entry);
+        if self.readiness.has_been_current || entry.term == self.leading_term {
+            self.serving.mode.begin_counting();
+        }
         let Some(proposed) = self.proposals.take(&self.raft, entry.index) else {
             return self.serving.replay(entry);
         };

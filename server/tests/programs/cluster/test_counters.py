@@ -1,0 +1,106 @@
+"""Tests that the counters behind the alerts count only what they should, and only once."""
+
+from __future__ import annotations
+
+import re
+import signal
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from ticketing_server.protocol import constants_gen as c
+
+from tests.patience import WAIT_S, eventually
+from tests.programs.admin_tool import back_up
+from tests.programs.durable_servers import durable, outrun_the_trailing_log
+from tests.programs.flood import HOUR_MS, flooder
+from tests.programs.relayed import SECRET, Relayed
+from tests.programs.servers import ADMIN, Cluster, Server, gauge, state, status
+
+pytestmark = pytest.mark.slow
+
+LEASE_OVER = 'tickets_ended_total{reason="lease_over"}'
+OF_THE_TABLE = r"^ticketing_((?:requests|errors|grants|tickets_ended|wait|hold)_\S+) (\S+)$"
+
+
+def counted(server: Server) -> dict[str, float]:
+    """Return the lock table's counters that are above 0, from /metrics and /status."""
+    page = status(server)
+    values = re.findall(OF_THE_TABLE, server.get("/metrics", WAIT_S), re.MULTILINE)
+    values += [(name, page[name]) for name in ("grants_total", "requests_total")]
+    values += page["tickets_ended_total"].items()
+    return {name: float(value) for name, value in values if float(value) and "paused" not in name}
+
+
+def outwait_a_lease(server: Server, key: bytes) -> None:
+    """Cause two grants, the end of a lease and an error."""
+    with flooder(server) as holder, flooder(server) as client:
+        holder.hold(key, lease_ms=50)
+        client.acquire(key, wait_ms=HOUR_MS, lease_ms=HOUR_MS)
+        assert client.read_frame()[0] == c.REPLY_GRANTED
+        client.acquire(key, lease_ms=900 * HOUR_MS)
+        assert client.read_frame()[0] == c.REPLY_ERROR
+
+
+def expect_one_lease(server: Server) -> None:
+    eventually(lambda: gauge(server, 'errors_total{code="lease_too_long"}') == 1, "it counts")
+    assert (gauge(server, LEASE_OVER), gauge(server, "grants_total")) == (1, 2)
+
+
+def test_a_restart_counts_no_event_again(tmp_path: Path) -> None:
+    for tickets, key in enumerate([b"before", b"after"]):
+        with durable(tmp_path, failover_grace="0s") as server:
+            eventually(lambda n=tickets: gauge(server, "tickets") == n, "the log is replayed")
+            assert counted(server) == {}
+            outwait_a_lease(server, key)
+            expect_one_lease(server)
+
+
+def test_a_follower_counts_nothing_from_before_its_start(tmp_path: Path) -> None:
+    with Cluster(tmp_path, 3, "", failover_grace="0s") as cluster:
+        cluster.start()
+        leader = cluster.leading()
+        slot = (cluster.nodes.index(leader) + 1) % 3
+        outwait_a_lease(leader, b"in its own log")
+        expect_one_lease(cluster.nodes[slot])
+        cluster.stop(slot)
+        outwait_a_lease(leader, b"missed")
+        cluster.launch(slot)
+        follower = cluster.nodes[slot]
+        eventually(lambda: state(follower) == state(leader), "it catches up")
+        eventually(lambda: gauge(follower, "tickets") == 2, "its metrics are fresh")
+        assert counted(follower) == {}
+        outwait_a_lease(leader, b"new")
+        expect_one_lease(follower)
+
+
+def test_no_counter_falls_when_a_snapshot_is_installed(tmp_path: Path) -> None:
+    with Cluster(tmp_path, 3, "", failover_grace="0s", **ADMIN) as cluster:
+        cluster.start()
+        leader = cluster.leading()
+        follower = cluster.nodes[cluster.nodes.index(leader) - 1]
+        outwait_a_lease(leader, b"before")
+        expect_one_lease(follower)
+        before = counted(follower)
+        follower.send_signal(signal.SIGSTOP)
+        for _ in range(2):  # The follower's socket takes in the first few megabytes.
+            outrun_the_trailing_log(leader)
+        outwait_a_lease(leader, b"only in the snapshot")
+        back_up(leader, tmp_path / "backup")
+        eventually(lambda: gauge(leader, "snapshot_duration_seconds_count"), "it is stored")
+        follower.send_signal(signal.SIGCONT)
+        eventually(lambda: gauge(follower, "tickets") == 3, "it catches up")
+        after = counted(follower)
+        assert [name for name in before if after.get(name, 0) < before[name]] == []
+        assert after[LEASE_OVER] == 1
+        outwait_a_lease(leader, b"after")
+        eventually(lambda: gauge(follower, LEASE_OVER) == 2, "it counts on")
+
+
+def test_a_relayed_client_is_no_welcome_of_the_leader(stack: ExitStack, tmp_path: Path) -> None:
+    nodes = Relayed(stack, tmp_path)
+    before = gauge(nodes.leader, "leader_welcomes_total")
+    nodes.connect()
+    assert gauge(nodes.leader, "leader_welcomes_total") == before
+    nodes.open(nodes.leader).say_hello(SECRET, "near", 1)
+    assert gauge(nodes.leader, "leader_welcomes_total") == before + 1
