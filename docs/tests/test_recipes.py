@@ -123,6 +123,28 @@ def test_the_next_copy_leads_after_a_crash_and_after_a_stop(
             copy.communicate()
 
 
+def test_a_standby_waits_in_turns(server: ServerThread, tmp_path: Path) -> None:
+    program = recipe("leader").replace("wait_timeout=300", "wait_timeout=0.05")
+    with ticketing.sync.connect(server.url, secret=SECRET) as client:
+        ticket = client.acquire("invoices/leader")
+        standby = start(program, server, tmp_path)
+        try:
+            wait_until(lambda: server.counters().requests.get(("acquire", "timed_out"), 0) > 1)
+            ticket.release()
+            assert leads(standby) > ticket.token
+        finally:
+            standby.kill()
+            standby.communicate()
+
+
+def test_a_standby_of_celery_beat_ends_its_turn(server: ServerThread) -> None:
+    page = (DOCS / "frameworks/celery.md").read_text("utf-8")
+    (line,) = re.findall(r"^ticketing run shop/beat .*", page, re.MULTILINE)
+    words = line.replace("--wait 5m", "--wait 1s").split()
+    with ticketing.sync.connect(server.url, secret=SECRET) as client, client.acquire("shop/beat"):
+        assert subprocess.run(words, env=environment(server), timeout=LONG).returncode == 75
+
+
 def leads(copy: subprocess.Popen[str]) -> int:
     """Wait until this instance of the program becomes the leader, and return its token."""
     assert copy.stdout is not None

@@ -15,6 +15,10 @@ namespace Ticketing.AspNetCore;
 public abstract class LeaderService(ITicketingClient client, LockKey key, ILogger logger, TimeSpan? lease = null)
     : BackgroundService
 {
+    /// <summary>How long a standby waits before it asks again. An endless wait would fire the servers' alert for long
+    /// waits.</summary>
+    private static readonly TimeSpan Turn = TimeSpan.FromMinutes(5);
+
     /// <summary>The ticket of the latest call to <see cref="LeadAsync"/>.</summary>
     private volatile Ticket? held;
 
@@ -58,7 +62,7 @@ public abstract class LeaderService(ITicketingClient client, LockKey key, ILogge
     protected sealed override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
         stopping = stoppingToken;
-        var options = new AcquireOptions { Lease = lease, AutoExtend = true, WaitForever = true };
+        var options = new AcquireOptions { Lease = lease, AutoExtend = true, WaitTimeout = Turn };
         while (true)
         {
             held = null;
@@ -77,6 +81,10 @@ public abstract class LeaderService(ITicketingClient client, LockKey key, ILogge
             {
                 // Work that is cut short can fail in any way, such as by a database rejecting its token.
                 logger.LogWarning(problem, "Stopped leading {Key}, because the ticket was lost ({Reason})", key, reason);
+            }
+            catch (TicketingException problem) when (held == null && problem.Kind == ErrorKind.Timeout)
+            {
+                logger.LogDebug("Still standing by for {Key}", key);
             }
             catch (TicketingException problem) when (held == null && problem.Kind is not (ErrorKind.InvalidArgument or
                                                                                           ErrorKind.Closed))

@@ -1,3 +1,4 @@
+using System.Reflection;
 using System.Threading.Channels;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -83,6 +84,19 @@ public sealed class LeaderServiceTests : IDisposable
         Assert.Empty(first.Lines.Concat(second.Lines).Where(line => line.StartsWith("Error") || line.StartsWith("Critical")));
     }
 
+    [Fact]
+    public async Task AStandbyWaitsInTurnsOfFiveMinutes()
+    {
+        var client = DispatchProxy.Create<ITicketingClient, TimesOutTwice>();
+        var proxy = (TimesOutTwice)client;
+        proxy.Inner = server.Client;
+        await using var app = await StartAsync(client);
+        await NextTermAsync();
+        await app.Host.StopAsync();
+        Assert.Equal(Enumerable.Repeat<TimeSpan?>(TimeSpan.FromMinutes(5), 3), proxy.Waits);
+        Assert.Empty(app.Lines.Where(line => line.StartsWith("Error")));
+    }
+
     // REQ-SHUT-EXITLAST
     [Fact]
     public async Task WorkThatOutlastsTheShutdownKeepsItsKey()
@@ -127,6 +141,24 @@ public sealed class LeaderServiceTests : IDisposable
         });
         await app.Host.StartAsync();
         return app;
+    }
+
+    private class TimesOutTwice : DispatchProxy
+    {
+        public ITicketingClient? Inner { get; set; }
+
+        public List<TimeSpan?> Waits { get; } = [];
+
+        protected override object? Invoke(MethodInfo? method, object?[]? arguments)
+        {
+            if (arguments is [_, AcquireOptions options, _])
+            {
+                Waits.Add(options.WaitForever ? null : options.WaitTimeout);
+                if (Waits.Count <= 2)
+                    return Task.FromException<Ticket>(new TicketingException(ErrorKind.Timeout, "the turn is over"));
+            }
+            return method!.Invoke(Inner, arguments);
+        }
     }
 
     private sealed class Service(LeaderServiceTests test, ITicketingClient client, string key, ILogger logger)
