@@ -40,7 +40,7 @@ def test_the_package_has_notices_and_lintian_finds_no_error() -> None:
     subprocess.run(["lintian", "--fail-on=error", package], check=True)
     for listing in (["dpkg-deb", "--contents", package], ["tar", "-tf", archive]):
         names = subprocess.check_output(listing, text=True)
-        for linked in ("ring-", "rustls-", "rust-std", "(glibc|musl)"):
+        for linked in ("ring-", "rustls-", "blake2b_simd-", "rust-std", "(glibc|musl)"):
             assert re.search(rf"/notices/{linked}[\d.]*/\w", names), linked
 
 

@@ -339,6 +339,10 @@ class ClusterDriver:
         if not isinstance(message, AppendReply) or self.node.needs_turn:
             self._begin_turn()
 
+    def measured(self, round_trip_ns: int) -> None:
+        """See `PeerHost.measured`."""
+        self.node.measured(round_trip_ns)
+
     def receiving(self, node_id: int) -> None:
         """See `PeerHost.receiving`."""
         self.node.receiving(node_id)

@@ -73,7 +73,7 @@ impl<C: Core> Server<C> {
     /// End the connections that followers have relayed to this leader.
     pub(super) fn end_relayed(&mut self, now: u64) {
         let dispatcher = self.core.dispatcher();
-        let relayed = dispatcher.connections.iter().filter(|(_, connection)| connection.socket.is_relayed);
+        let relayed = dispatcher.connections.iter().filter(|(_, connection)| connection.is_relayed);
         for handle in Vec::from_iter(relayed.map(|(handle, _)| handle)) {
             dispatcher.eof(handle, now);
         }

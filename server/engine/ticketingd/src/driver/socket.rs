@@ -106,8 +106,6 @@ pub struct Socket {
     awaits_room: bool,
     /// Whether the connection is waiting for its turn to be read.
     pub is_queued: bool,
-    /// Whether this is a client's connection that comes through a follower.
-    pub is_relayed: bool,
 }
 
 impl Socket {
@@ -121,7 +119,6 @@ impl Socket {
             is_mute: false,
             awaits_room: false,
             is_queued: false,
-            is_relayed: false,
         }
     }
 

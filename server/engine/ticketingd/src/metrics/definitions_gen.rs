@@ -98,7 +98,7 @@ pub const RAFT_PEER_ROUND_TRIP_SECONDS: Definition = Definition { name: "ticketi
 #[rustfmt::skip]
 pub const REDIRECTED_CLIENTS_TOTAL: Definition = Definition { name: "ticketing_redirected_clients_total", kind: "counter", about: "Clients that the node, as a follower, sent to the leader after their first hello." };
 #[rustfmt::skip]
-pub const LEADER_WELCOMES_TOTAL: Definition = Definition { name: "ticketing_leader_welcomes_total", kind: "counter", about: "Connections of version 4 or 5 that the node welcomed as the leader of a cluster." };
+pub const LEADER_WELCOMES_TOTAL: Definition = Definition { name: "ticketing_leader_welcomes_total", kind: "counter", about: "Connections of version 4 or 5 that the node welcomed as the leader of a cluster, except relayed ones." };
 #[rustfmt::skip]
 pub const RETURNING_CLIENTS: Definition = Definition { name: "ticketing_returning_clients", kind: "gauge", about: "Clients that have kept coming back to this follower for 10 s instead of staying with the leader, whether or not it relays for them; at most 1024." };
 #[rustfmt::skip]

@@ -69,6 +69,9 @@ class Peers(Protocol):
     def authenticated(self, channel: Channel) -> None:
         """Handle a newly authenticated connection."""
 
+    def echoed(self) -> None:
+        """Handle a new measurement of a round trip."""
+
     def answered(self, channel: Channel, asked_ns: int) -> bool:
         """Record a peer's answer to a question from `asked_ns`."""
 

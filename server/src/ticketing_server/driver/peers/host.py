@@ -32,6 +32,9 @@ class PeerHost(Protocol):
     def receiving(self, node_id: int) -> None:
         """Called when part of a peer's entries or snapshot has arrived."""
 
+    def measured(self, round_trip_ns: int) -> None:
+        """Called with the round trip to a majority, whenever a peer has answered an echo."""
+
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         """Handle a snapshot whose file has been fully received."""
 

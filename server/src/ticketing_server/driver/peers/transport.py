@@ -169,7 +169,7 @@ class Peers:
     def echoed(self) -> None:
         """Update the node's extra after a peer has answered an echo."""
         round_trips = (pair.round_trip for pair in self._pairs.values())
-        self.host.node.measured(lately_to_majority(round_trips, len(self.settings.addresses)))
+        self.host.measured(lately_to_majority(round_trips, len(self.settings.addresses)))
 
     def secrets_differ(self) -> bool:
         """Return whether a handshake has just failed because of the cluster secret."""

@@ -246,11 +246,10 @@ impl Peers {
         let Some(address) = relayed_client(channel.card(), connected, self.protection) else { return };
         let leads = node.serving.role() == ROLE_LEADER && !node.serving.is_draining;
         if leads && channel.unsent_bytes() == 0 && !shortage::is_kept(&*channel.socket.options()) {
-            let mut socket = channel.socket;
+            let socket = channel.socket;
             // A peer's short timeout would end the connection of a client that is slow to read.
             #[cfg(target_os = "linux")]
             let _ = socket.options().set_tcp_user_timeout(None);
-            socket.is_relayed = true;
             self.relays.arrivals.push(Arrival::Relayed(socket, address));
         }
     }
