@@ -32,6 +32,18 @@ namespace Ticketing.Tests
         }
 
         [Fact]
+        public async Task AStallDoesNotDisconnectTheFake()
+        {
+            await using var client = new FakeServer().Client;
+            client.Driver.Do((core, nowNs) =>
+            {
+                core.Stalled(1_000_000_000, nowNs);
+                core.OnTime(nowNs);
+            });
+            await client.PingAsync();
+        }
+
+        [Fact]
         public async Task WaitsEnd()
         {
             await using var client = new FakeServer().Client;

@@ -185,7 +185,8 @@ namespace Ticketing.Core
             if (IsReady)
             {
                 silence.Stalled(nowNs);
-                SetSilenceDeadline();
+                if (Alarm.IsSet) // The link to a fake server has no deadline.
+                    SetSilenceDeadline();
             }
             else if (Exists)
             {
