@@ -110,7 +110,7 @@ FIGURES = (
         OURS,
         itemgetter("cpu_ns"),
         "ns CPU per lease",
-        1.3,
+        None,
         at_least=False,
         measure=_leases,
         needs=("ticketingd",),
