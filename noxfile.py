@@ -80,7 +80,7 @@ def ci(session: nox.Session) -> None:
 
 @nox.session
 def full(session: nox.Session) -> None:
-    """Run all but `bugs`. `-- --list` lists the parts, and `-- --only PART` runs one."""
+    """Run the slow tests too. `-- --list` lists the parts, and `-- --only PART` runs one."""
     development(checks=True, frameworks=True)
     run(session, "-m", "tools.checks", "full", *session.posargs, checks=True)
 
@@ -89,6 +89,13 @@ def full(session: nox.Session) -> None:
 def bugs(session: nox.Session) -> None:
     """Fuzz the parsers, and check that the tests find deliberate bugs. Takes options as `full`."""
     run(session, "-m", "tools.checks", "bugs", *session.posargs, checks=True)
+
+
+@nox.session(name="before-release")
+def before_release(session: nox.Session) -> None:
+    """Run what a release needs besides `full`: `bugs`, older releases, and new installations."""
+    development(checks=True, frameworks=True)
+    run(session, "-m", "tools.checks", "before-release", *session.posargs, checks=True)
 
 
 @nox.session

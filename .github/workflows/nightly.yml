@@ -9,7 +9,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        level: [full, bugs]
+        level: [full, before-release]
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5

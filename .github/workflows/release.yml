@@ -8,6 +8,14 @@ concurrency: { group: "release-${{ github.ref }}" }
 defaults:
   run: { shell: bash }
 jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0, persist-credentials: false }
+      - uses: ./.github/actions/toolchains
+      - run: ./nox -s before-release
+
   packages:
     runs-on: ubuntu-24.04
     steps:
@@ -143,7 +151,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [dry-run, downloads]
+    needs: [checks, dry-run, downloads]
     strategy: *registries
     runs-on: ubuntu-24.04
     environment: ${{ matrix.environment }}

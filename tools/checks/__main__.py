@@ -9,9 +9,12 @@ from collections.abc import Sequence
 
 from ticketing_conformance.share import names_in, share_of
 
-from tools.checks.levels import LEVELS, TYPED, Levels
+from tools.checks.levels import LEVELS, TYPED, parts_of
+from tools.checks.parts import after_build
 from tools.checks.runner import Part, Runner
 from tools.environments import ROOT, WORK, table_folder
+
+SLOW_LEVELS = ("ci", "full", "before-release")
 
 
 def is_named(part: Part, names: Sequence[str]) -> bool:
@@ -19,9 +22,9 @@ def is_named(part: Part, names: Sequence[str]) -> bool:
     return any(name == part.name or name in part.name.split("/") for name in names)
 
 
-def parts_beyond(parts: Sequence[Part], levels: Levels) -> list[Part]:
+def parts_beyond(parts: Sequence[Part], table: str) -> list[Part]:
     """Return the parts of the slow levels that aren't among `parts`."""
-    slow = {part.name: part for part in [*levels.ci(), *levels.full(), *levels.bugs()]}
+    slow = {part.name: part for level in SLOW_LEVELS for part in parts_of(level, table)}
     return [part for name, part in slow.items() if all(name != own.name for own in parts)]
 
 
@@ -43,16 +46,15 @@ def main(arguments: list[str]) -> int:
     options = parser.parse_args(arguments)
     if options.share and options.level != "ci":
         parser.error(f"--share goes with the level ci (got {options.level})")
-    table = table_folder("checked") if options.level in ("tests", "ci", "full") else None
-    levels = Levels({"PYTHONPATH": str(table)} if table else {})
-    parts = list(LEVELS[options.level](levels))
+    table = str(table_folder("checked") or "") if options.level in ("tests", *SLOW_LEVELS) else ""
+    parts = parts_of(options.level, table)
     if options.share:
-        slow = parts_beyond([*parts, *levels.tests()], levels)
+        slow = parts_beyond([*parts, *parts_of("tests")], table)
         names = names_in(options.share, (part.name for part in slow))
         parts += [part for part in slow if part.name in names]
     for name in options.only:
         if options.level in ("ci", "full") and not any(is_named(part, [name]) for part in parts):
-            parts += [part for part in parts_beyond(parts, levels) if is_named(part, [name])]
+            parts += [part for part in parts_beyond(parts, table) if is_named(part, [name])]
         if not any(is_named(part, [name]) for part in parts):
             known = ", ".join(part.name for part in parts)
             parser.error(f"--only must name one of {known} (got {name})")
@@ -63,7 +65,7 @@ def main(arguments: list[str]) -> int:
     # With PYTHONDONTWRITEBYTECODE, each of a thousand servers would compile its modules again.
     for sources in TYPED:
         compileall.compile_dir(ROOT / sources, quiet=2)
-    return Runner(WORK / "logs", options.level).run(parts)
+    return Runner(WORK / "logs", options.level).run(after_build(parts))
 
 
 if __name__ == "__main__":

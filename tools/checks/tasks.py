@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -17,8 +17,10 @@ from tools.released import COMMITS, folder_of
 TASKS = ("tests", "slow", "fuzz", "lint", "packages", "api")
 
 
-def task_parts(task: str, root: Path = ROOT) -> Iterator[Part]:
-    """Yield a part for each package that has commands for this task."""
+def task_parts(
+    task: str, root: Path = ROOT, commits: Sequence[str] = COMMITS, suffix: str = ""
+) -> Iterator[Part]:
+    """Yield a part for each package that has commands for this task. `suffix` ends its name."""
     for path in sorted([*root.glob("*/tasks.toml"), *root.glob("clients/*/tasks.toml")]):
         tasks = tomllib.loads(path.read_text(encoding="utf-8"))
         language = tasks.pop("language", "")
@@ -27,13 +29,15 @@ def task_parts(task: str, root: Path = ROOT) -> Iterator[Part]:
             raise SystemExit(f"{path}: a task must be one of {', '.join(TASKS)} (got {unknown})")
         if task not in tasks:
             continue
-        commands = [expand(each) for command in tasks[task] for each in _per_release(command)]
+        commands = [
+            expand(each) for command in tasks[task] for each in _per_release(command, commits)
+        ]
         if any("{released}" in word for command in tasks[task] for word in command):
             commands.insert(0, [sys.executable, "-m", "tools.released"])
         variables = load_languages()[language].environment if language else {}
         has_tests = task in ("tests", "slow")
         yield Part(
-            f"{task}/{language or path.parent.name}",
+            f"{task}/{language or path.parent.name}{suffix}",
             commands,
             {**variables, "TEST_REPORTS": REPORTS} if has_tests else variables,
             builds=frozenset([language] if language else []),
@@ -43,9 +47,9 @@ def task_parts(task: str, root: Path = ROOT) -> Iterator[Part]:
         )
 
 
-def _per_release(command: list[str]) -> list[tuple[str, ...]]:
+def _per_release(command: list[str], commits: Sequence[str]) -> list[tuple[str, ...]]:
     """Return the command once for each released commit if it names `{released}`, or else once."""
-    folders = [str(folder_of(commit)) for commit in COMMITS]
+    folders = [str(folder_of(commit)) for commit in commits]
     commands = [tuple(word.replace("{released}", folder) for word in command) for folder in folders]
     return list(dict.fromkeys(commands))
 

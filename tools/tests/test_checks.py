@@ -11,11 +11,13 @@ import pytest
 
 from tools.checks import __main__ as checks
 from tools.checks.__main__ import is_named
-from tools.checks.levels import Levels, python
+from tools.checks.levels import parts_of
+from tools.checks.parts import after_build
 from tools.checks.reports import count, readable
 from tools.checks.runner import REPORTS, SLOTS, Part, Runner, fits
 from tools.checks.tasks import task_parts
 from tools.environments import ROOT
+from tools.released import COMMITS
 from tools.toolchains import PYTHONS
 
 PASSED = "<testcase/>"
@@ -72,7 +74,7 @@ def test_the_log_gets_the_text_of_a_go_report(tmp_path):
 @pytest.mark.parametrize(
     ("name", "command"),
     [
-        ("test_it.py", python("pytest", f"--junitxml={REPORTS}/a.xml")),
+        ("test_it.py", (sys.executable, "-m", "pytest", f"--junitxml={REPORTS}/a.xml")),
         ("it.rb", ("ruby", "-r./tools/checks/minitest_report.rb")),
     ],
 )
@@ -162,6 +164,25 @@ def test_fuzzing_and_deliberate_bugs_have_their_own_level(listed):
     assert listed("full", "--only=mutants") == ["mutants"]
 
 
+def test_full_meets_the_newest_release_and_a_release_needs_the_rest(listed):
+    def commits(level, name):
+        (part,) = (part for part in parts_of(level) if part.name == name)
+        return tuple(commit for commit in COMMITS if commit in str(part.commands))
+
+    for name in ("api/go", "compatibility/server"):
+        assert commits("full", name) == COMMITS[-1:]
+        assert commits("before-release", f"{name}/older") == COMMITS[:-1]
+    own = set(listed("before-release"))
+    assert own > {*listed("bugs"), *listed("packages")}
+    assert not own & set(listed("full"))
+
+
+def test_a_shared_build_runs_once_and_first():
+    parts = [Part(name, [], first=[("make",)]) for name in "ab"]
+    parts.append(Part("skipped", [], first=[("other",)], missing="a tool"))
+    assert after_build(parts) == [Part("build", [("make",)], slots=SLOTS), *parts]
+
+
 def test_the_machines_are_only_in_their_own_level(listed):
     assert listed("machines") == ["machines"]
     assert "machines" not in {*listed("full"), *listed("bugs"), *listed("ci", "--share=1/1")}
@@ -169,7 +190,7 @@ def test_the_machines_are_only_in_their_own_level(listed):
 
 def test_the_shares_of_ci_add_up_to_the_slow_levels(listed):
     seen = {name for number in (1, 2, 3) for name in listed("ci", f"--share={number}/3")}
-    assert seen | set(listed("tests")) >= {*listed("full"), *listed("bugs")}
+    assert seen | set(listed("tests")) >= {*listed("full"), *listed("before-release")}
 
 
 def test_the_exit_hook_is_tested_with_the_same_pythons_everywhere():
@@ -178,7 +199,9 @@ def test_the_exit_hook_is_tested_with_the_same_pythons_everywhere():
     assert manifest["project"]["requires-python"] == f">={versions[0]}"
     workflow = (ROOT / ".github/workflows/ci.yml").read_text()
     assert json.loads(re.search(r"python: (\[.*\])", workflow)[1]) == versions
-    assert {f"exit-hook/{name}" for name in PYTHONS} <= {part.name for part in Levels({}).full()}
+    assert {f"exit-hook/{name}" for name in PYTHONS} <= {
+        it.name for it in parts_of("before-release")
+    }
 
 
 def test_only_takes_a_name_or_a_word_of_it():

@@ -97,7 +97,7 @@ def test_the_workflow_publishes_every_package() -> None:
 
 def test_nothing_is_published_before_every_dry_run_has_passed() -> None:
     jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text("utf-8"))["jobs"]
-    assert set(jobs["publish"]["needs"]) == {"dry-run", "downloads"}
+    assert set(jobs["publish"]["needs"]) == {"checks", "dry-run", "downloads"}
     assert jobs["publish"]["if"] == "github.event_name == 'push'"
     assert jobs["announce"]["needs"] == "publish"
     assert jobs["dry-run"]["env"]["DRY_RUN"]
