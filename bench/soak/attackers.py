@@ -5,7 +5,6 @@ The `attacks` module measures how much they slow down other clients.
 
 from __future__ import annotations
 
-import os
 import resource
 import select
 import sys
@@ -15,6 +14,7 @@ from contextlib import suppress
 from itertools import count, islice
 from struct import pack
 
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.protocol import constants_gen as c
 
 from bench.soak.raw_client import (
@@ -35,8 +35,6 @@ from bench.soak.raw_client import (
     release,
 )
 
-TIME_SCALE = float(os.environ.get("TEST_TIME_SCALE") or 1)
-"""Stretches the leases and time limits of the runs with `--max-memory`, for a busy machine."""
 TOGETHER_S = 30.0
 """The time from the start of the `leases_end_together` attack until its leases expire."""
 LEASES = 1_000_000

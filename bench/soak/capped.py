@@ -20,11 +20,12 @@ from pathlib import Path
 
 import ticketing
 import ticketing.sync
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.settings.values import MIB
 from ticketing_server.testing import ClusterProcesses, ServerProcess, start_together
 
 from bench.measure import daemon
-from bench.soak.attackers import ATTACKS, MEMORY_ATTACKS, TIME_SCALE
+from bench.soak.attackers import ATTACKS, MEMORY_ATTACKS
 from bench.soak.memory_costs import memory_of
 from bench.soak.raw_client import Victim, victim_of
 

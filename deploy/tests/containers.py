@@ -9,7 +9,6 @@ Dockerfile, and its program from this machine. `deploy/machines` runs the real i
 from __future__ import annotations
 
 import json
-import os
 import random
 import re
 import shlex
@@ -23,13 +22,14 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_spec.own_tools import put_on_path
 
 from tools import daemon_build
 
 DEPLOY = Path(__file__).resolve().parents[1]
-START_TIMEOUT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+START_TIMEOUT_S = 60 * TIME_SCALE
 STOP_TIMEOUT_S = START_TIMEOUT_S / 2
 REFERENCE, DAEMON = "ticketing-server", "ticketingd"
 IMAGES = {REFERENCE: "Dockerfile", DAEMON: "Dockerfile.ticketingd"}

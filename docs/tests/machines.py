@@ -18,10 +18,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from ticketing_conformance.time_scale import TIME_SCALE
+
 from tools import released
 from tools.environments import ROOT
 
-WAIT_S = 90 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+WAIT_S = 90 * TIME_SCALE
 NAMES = "abcde"
 REFERENCE, DAEMON = "ticketing-server", "ticketingd"
 ADMIN = "ticketingd admin"

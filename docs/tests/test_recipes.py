@@ -17,12 +17,13 @@ from urllib.parse import quote
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
 
 DOCS = Path(__file__).parents[1]
 SECRET = "known-to-the-clients-of-a-test"
-LONG = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+LONG = 60 * TIME_SCALE
 
 
 @pytest.fixture

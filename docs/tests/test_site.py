@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.demo.recording import ROWS
 from tools.environments import ROOT
@@ -25,7 +26,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(not (CHROMIUM and shutil.which("npm")), reason="needs chromium and npm"),
 ]
-PATIENCE_MS = 60_000 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+PATIENCE_MS = 60_000 * TIME_SCALE
 KINDS = (
     "index",
     "docs/how-it-works",

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable
 from urllib.error import HTTPError
 
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerProcess, ServerThread
 
-WAIT_S = 60 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+WAIT_S = 60 * TIME_SCALE
 
 
 def eventually(holds: Callable[[], object], what: str, wait_s: float = WAIT_S) -> None:

@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 
-WAIT_S = 600 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+WAIT_S = 600 * TIME_SCALE
 """How long a command or a boot may take. Emulation is slow, and slower on a busy computer."""
 ADDRESSES = {"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3"}
 HOSTS = "127.0.0.1 localhost\n" + "".join(f"{ip} {it}.example\n" for it, ip in ADDRESSES.items())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 import subprocess
@@ -12,6 +11,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings import hints
 from ticketing_server.testing import ServerProcess
@@ -19,7 +19,7 @@ from ticketing_server.testing import ServerProcess
 ROOT = Path(__file__).resolve().parents[3]
 BARE = {**clean_environment(), "PATH": "/usr/bin:/bin"}
 SECRET = "a-secret-that-is-long-enough"
-TIMEOUT_S = 120 * float(os.environ.get("TEST_TIME_SCALE", "1"))
+TIMEOUT_S = 120 * TIME_SCALE
 HINT = re.compile(r"(?:try|see|start it): (.*)$", re.MULTILINE)
 needs_client = pytest.mark.skipif(not find_spec("ticketing"), reason="the client is not installed")
 
