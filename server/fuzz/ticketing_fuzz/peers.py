@@ -125,6 +125,9 @@ class _Host:
         again = frames.decode(kind, body, message.sender, message.to)
         assert again == message, "a message is not what it was when it is sent on"
 
+    def measured(self, round_trip_ns: int) -> None:
+        assert round_trip_ns >= 0
+
     def receiving(self, node_id: int) -> None:
         """Ignore the event."""
 

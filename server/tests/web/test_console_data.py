@@ -100,7 +100,7 @@ def test_what_is_applied_again_after_a_restart_is_no_load(tmp_path: Path) -> Non
         while not samples:
             samples = server.call(lambda service: list(service._history._samples))
             time.sleep(0.01)
-        assert (samples[0].requests, samples[0].tickets) == (100, 100)
+        assert (samples[0].requests, samples[0].tickets) == (0, 100)
 
 
 def test_health_is_a_sentence() -> None:
