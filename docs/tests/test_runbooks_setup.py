@@ -19,7 +19,8 @@ OTHER_SECRET = "troubleshooting.md#the-cluster-secrets-differ"
 
 def paste(site: Site, reader: Reader, block: str, machine: Machine) -> str:
     """Paste a block, with the site's server in place of ticketingd."""
-    return reader.saw(machine.run(reader.use(block).replace(DAEMON, site.program)))
+    pasted = re.sub(f"{DAEMON}(?! environment)", site.program, reader.use(block))
+    return reader.saw(machine.run(pasted))
 
 
 def edit(reader: Reader, machine: Machine, **settings: object) -> None:
@@ -59,6 +60,7 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
 
     limits = paste(site, reader, *reader.blocks("server.md#memory"), server)
     assert re.search(r"(?m)^max-held-keys +\d+ +max-memory", limits)
+    reader.saw(server.run("ticketingd --help"))
     server.set(max_held_keys="1")
     server.run("systemctl restart ticketing")
     client.profile = reader.blocks("server.md#check-the-server")[0].partition("ticketing run")[0]
@@ -82,6 +84,7 @@ def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: 
         paste(site, reader, start, machine)
         assert machine.runs_daemon() == (site.program == DAEMON)
     reader.understands("30s")
+    reader.run("sysctl net.ipv4.tcp_congestion_control", a)
     client = new_client(site, reader, a)
     (check,) = reader.blocks(CHECK)
 
