@@ -104,7 +104,9 @@ def test_the_image_of_ticketingd_has_the_same_folder_but_defaults_to_memory() ->
     for name in ("USER", "VOLUME", "EXPOSE"):
         assert image[name] == reference[name]
     assert f"--from=build --chown={image['USER'][0]} /empty {WRITABLE}" in image["COPY"]
-    assert set(image_environment(DAEMON)) == {"PATH", "TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
+    listen = {"TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
+    assert set(image_environment(DAEMON)) == {"PATH", "STATE_DIRECTORY", *listen}
+    assert image_environment(DAEMON)["STATE_DIRECTORY"] == WRITABLE
     assert "/" in image_environment(DAEMON)["PATH"].split(":")
 
 
