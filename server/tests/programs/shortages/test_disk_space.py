@@ -238,6 +238,12 @@ def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
 ) -> None:
     with Cluster(tmp_path, admin_listen="127.0.0.1:0") as cluster:
         leader, slot = behind(cluster)
+        # A node gives no backup until it has been current once, so this one falls behind later.
+        follower = cluster.nodes[2]
+        follower.start()
+        wait_until_ready(follower)
+        follower.send_signal(signal.SIGSTOP)
+        eventually(lambda: gauge(leader, "raft_peer_up") == 1, "the leader hangs up")
         # Without a ticket, no entry follows the snapshot.
         with flooder(leader) as client:
             keys = long_keys(0, 16)
@@ -248,13 +254,8 @@ def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
             back_up(cluster.nodes[number], tmp_path / f"backup{number}")
         eventually(lambda: "snapshot " in leader.log, "the snapshot is stored")
         (file,) = (tmp_path / str(slot)).glob("snapshot-*")
-        follower, others = cluster.nodes[2], cluster.nodes[:2]
-        for node in others:
-            node.send_signal(signal.SIGSTOP)
-        follower.start()
         with injected(follower.pid, "fsync,fdatasync", trouble, f"-P{tmp_path}/2/{file.name}.tmp"):
-            for node in others:
-                node.send_signal(signal.SIGCONT)
+            follower.send_signal(signal.SIGCONT)
             eventually(lambda: "snapshot_installed" in follower.log, "the snapshot arrives")
             address = follower.values("admin-listen")[0]
             assert admin(["snapshot", str(tmp_path / "backup"), "--address", address]) == 0
