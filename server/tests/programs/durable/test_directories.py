@@ -367,7 +367,7 @@ def test_recover_ends_the_pause_of_a_restore(tmp_path: Path) -> None:
     assert admin(["restore", "--data-dir", str(tmp_path), *words]) == 0
     with durable(tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_TIMED_OUT
-        assert "admin recover` with a shorter --restart-grace" in server.log
+        server.logs("admin recover` with a shorter --restart-grace")
     assert admin(["recover", "--data-dir", str(tmp_path), "--yes", "--restart-grace", "0"]) == 0
     with durable(tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_GRANTED
