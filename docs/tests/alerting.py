@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 import yaml
-from machines import WAIT_S, Site, eventually
+from hosts import WAIT_S, Site, eventually
 from runbooks import Reader
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 MONITORING = ROOT / "deploy/monitoring"
 ALERT_S = 150

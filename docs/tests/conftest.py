@@ -1,4 +1,4 @@
-"""Provides the machines and the reader for the tests of the runbooks."""
+"""Provides the hosts and the reader for the tests of the runbooks."""
 
 from __future__ import annotations
 
@@ -9,29 +9,29 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from machines import DAEMON, PROGRAMS, REFERENCE, Site
+from hosts import DAEMON, PROGRAMS, REFERENCE, Site
 from runbooks import NOT_WITH_DAEMON, Reader
 
-from tools import daemon_build
+from tools.builds import ticketingd_build
 
 
 @pytest.fixture(scope="session")
 def daemon() -> Path:
     """The program ticketingd. The variable TICKETINGD names a build to use."""
     try:
-        return Path(daemon_build.daemon())
+        return Path(ticketingd_build.ticketingd_path())
     except SystemExit as missing:
         pytest.skip(str(missing))
 
 
 @pytest.fixture(params=[REFERENCE, DAEMON])
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
-    """The machines. A test runs once with each server, unless it is in `NOT_WITH_DAEMON`."""
+    """The hosts. A test runs once with each server, unless it is in `NOT_WITH_DAEMON`."""
     program, *traits = request.param.split("+")
     if program == DAEMON and (reason := NOT_WITH_DAEMON.get(request.node.originalname)):
         pytest.skip(reason)
     if os.geteuid() != 0:
-        pytest.skip("machines with their own network and /etc need root")
+        pytest.skip("hosts with their own network and /etc need root")
     if missing := [program for program in PROGRAMS if shutil.which(program) is None]:
         pytest.skip(f"these programs are missing: {', '.join(missing)}")
     with closing(Site(tmp_path, program, request.getfixturevalue("daemon"))) as made:

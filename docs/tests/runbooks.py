@@ -17,14 +17,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from machines import ADMIN, DAEMON, REFERENCE, Machine
+from hosts import ADMIN, DAEMON, REFERENCE, Host
 from ticketing_server.settings.table import SETTINGS
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 PAGES = (
     *(ROOT / "docs" / name for name in ("server.md", "cluster.md", "ports.md", "logs.md")),
-    *sorted(ROOT.glob("docs/operate/*.md")),
+    *sorted(set(ROOT.glob("docs/operate/*.md")) - {ROOT / "docs/operate/move.md"}),  # a redirect
 )
 FOLLOWED: set[str] = set()
 """The sections that have a test, as `page.md#anchor`. A page's first section is just `page.md`."""
@@ -42,7 +42,7 @@ NOT_WITH_DAEMON = {
     "test_each_server_starts_from_the_backup_of_the_other": _MOVES,
     "test_the_admin_port_of_each_server_admits_its_clients": _MOVES,
 }
-"""The tests whose machines don't start with ticketingd, and why. All others run with both."""
+"""The tests whose hosts don't start with ticketingd, and why. All others run with both."""
 in_an_emergency = pytest.mark.parametrize(
     "site", [f"{REFERENCE}+mount", f"{DAEMON}+alone", f"{DAEMON}+alone+mount"], indirect=True
 )
@@ -98,12 +98,12 @@ class Reader:
         self._used.add(block)
         return self.saw(block)
 
-    def run(self, block: str, *machines: Machine, code: int = 0) -> str:
-        """Paste a block on each machine in turn, and return the output."""
+    def run(self, block: str, *hosts: Host, code: int = 0) -> str:
+        """Paste a block on each host in turn, and return the output."""
         script = self.use(block)
         if "${DATA_DIR" in block:
             script = self.use(*self.blocks(FIND_DATA_DIR)) + block
-        return self.saw("".join(machine.run(script, code) for machine in machines))
+        return self.saw("".join(host.run(script, code) for host in hosts))
 
     def saw(self, text: str) -> str:
         """Note something that the page makes its reader type or look at."""
@@ -114,14 +114,14 @@ class Reader:
         """Note patterns that no program prints literally. The test must try an example of each."""
         self._seen += notations
 
-    def admin(self, machine: Machine, words: str, code: int = 0) -> str:
+    def admin(self, host: Host, words: str, code: int = 0) -> str:
         """Run a command that a sentence names."""
         self.saw(f"{ADMIN} {words}")
-        return self.saw(machine.admin(words, code))
+        return self.saw(host.admin(words, code))
 
-    def get(self, machine: Machine, path: str) -> str:
+    def get(self, host: Host, path: str) -> str:
         """Open an HTTP page that a sentence names."""
-        text = machine.get(path)
+        text = host.get(path)
         assert text
         assert "doesn't exist" not in text
         self.saw(path)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from runbooks import FOLLOWED, NEED_SYSTEMD, NOT_WITH_DAEMON, Reader, sections
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 PAGE = """# Title
 

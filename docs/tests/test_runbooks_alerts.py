@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from alerting import ALERT_S, Prometheus, rules
-from machines import Machine, Site, eventually
+from hosts import Host, Site, eventually
 from runbooks import Reader, follows
 
 pytestmark = pytest.mark.slow
@@ -16,13 +16,13 @@ RELAY = Path(__file__).with_name("relay.py")
 NEW_CLIENTS = "while :; do ticketing run --wait 5s new -- true || :; sleep 5; done > new.log 2>&1 &"
 
 
-def drop(machine: Machine, match: str) -> None:
+def drop(host: Host, match: str) -> None:
     chain = f"chain input {{ type filter hook input priority 0; {match} drop; }}"
-    machine.run(f"nft 'table inet fault {{ {chain}; }}'")
+    host.run(f"nft 'table inet fault {{ {chain}; }}'")
 
 
 def logs(site: Site) -> str:
-    return "".join(machine.log for machine in site.machines)
+    return "".join(host.log for host in site.hosts)
 
 
 def is_granted(site: Site) -> bool:
@@ -31,7 +31,7 @@ def is_granted(site: Site) -> bool:
 
 @follows("monitoring.md#alerts")
 def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None:
-    machines, office = site.cluster(), site.office
+    hosts, office = site.cluster(), site.office
     site.start_job()
     prometheus = Prometheus(site, reader, reader.saw("alerts-long-holds.yaml"))
     assert prometheus.loaded() == set(rules())
@@ -45,7 +45,7 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
     office.run("ticketing check")
 
     # It is busy, and new clients can reach it only through a load balancer.
-    targets = " ".join(f"{machine.address}:5225" for machine in machines)
+    targets = " ".join(f"{host.address}:5225" for host in hosts)
     office.run(f"python {RELAY} 5225 no-delay {targets} > balancer.log 2>&1 &")
     outsider = site.add(3)
     outsider.variables |= office.variables | {"TICKETING_URL": "ticketings://a.example:5225"}
@@ -74,7 +74,7 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
 def test_a_transfer_gets_around_a_blocked_leader(
     site: Site, reader: Reader, blocked: str, relay: str
 ) -> None:
-    machines, office = site.cluster(relay=relay), site.office
+    hosts, office = site.cluster(relay=relay), site.office
     token = site.take("held")
     check, readyz = reader.blocks(PAGE)
     reader.run(check, office)
@@ -94,15 +94,15 @@ def test_a_transfer_gets_around_a_blocked_leader(
     alert = prometheus.expect("TicketingLeaderUnreachable")
     assert "ticketingd admin transfer" in alert["summary"]
     assert alert["runbook_url"].endswith(f"{PAGE}#clients-cant-reach-the-leader")
-    assert reader.run(readyz, *machines).count("ready\n") == 3
-    assert f"{leader.host}:5225" in reader.run(check, office, code=69)
+    assert reader.run(readyz, *hosts).count("ready\n") == 3
+    assert f"{leader.name}:5225" in reader.run(check, office, code=69)
     assert is_granted(site) == (relay == "on")
     if relay == "on":
-        gauges = "".join(machine.get("/metrics") for machine in machines)
+        gauges = "".join(host.get("/metrics") for host in hosts)
         assert reader.saw("ticketing_relayed_connections") in gauges
         assert f"{reader.saw('client_relayed')} peer={office.address}:" in logs(site)
         warning = next(line for line in logs(site).splitlines() if "client_returns" in line)
-        assert f"{leader.host}:5225" in reader.saw(warning)
+        assert f"{leader.name}:5225" in reader.saw(warning)
     else:
         reader.understands("client_returns", "client_relayed", "ticketing_relayed_connections")
 
@@ -119,11 +119,11 @@ def test_a_transfer_gets_around_a_blocked_leader(
 
 @follows(f"{PAGE}#the-nodes-are-too-far-apart")
 def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader) -> None:
-    machines = [site.add(slot) for slot in range(3)]
-    for machine in machines:
-        machine.set(peer_listen="127.0.0.1:5327")
-        machine.run(f"python {RELAY} 5227 ../../delay 127.0.0.1:5327 > relay.log 2>&1 &")
-    site.start(machines)
+    hosts = [site.add(slot) for slot in range(3)]
+    for host in hosts:
+        host.set(peer_listen="127.0.0.1:5327")
+        host.run(f"python {RELAY} 5227 ../../delay 127.0.0.1:5327 > relay.log 2>&1 &")
+    site.start(hosts)
     site.start_job()
     prometheus = Prometheus(site, reader)
 
@@ -136,8 +136,8 @@ def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader
     (site.folder / "delay").write_text("0.9")
     prometheus.expect("TicketingNoLeader")
     assert not is_granted(site)
-    assert "round trip" in machines[0].get("/readyz")
-    reader.get(machines[0], "/metrics")
+    assert "round trip" in hosts[0].get("/readyz")
+    reader.get(hosts[0], "/metrics")
 
     (site.folder / "delay").unlink()
     site.take()
@@ -149,23 +149,23 @@ def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader
 def test_a_wrong_mtu_on_every_link_is_reported_and_corrected(site: Site, reader: Reader) -> None:
     if shutil.which("ping") is None:
         pytest.skip("no ping in PATH (Debian: iputils-ping)")
-    machines = site.cluster()
+    hosts = site.cluster()
     prometheus = Prometheus(site, reader)
     ping, lower = reader.blocks(f"{PAGE}#large-packets-are-lost")
-    reader.run(ping, machines[0])
-    for machine in machines:
+    reader.run(ping, hosts[0])
+    for host in hosts:
         # Otherwise, the kernel passes several packets as one.
-        machine.run("ip link set eth0 gso_max_segs 1")
-        drop(machine, "ip saddr 192.0.2.1-192.0.2.3 meta length gt 1400")
+        host.run("ip link set eth0 gso_max_segs 1")
+        drop(host, "ip saddr 192.0.2.1-192.0.2.3 meta length gt 1400")
     burst = "timeout 5 ticketing bench --callers 100 --duration 1s"
     site.office.run(f"while [ ! -e enough ]; do {burst} || :; sleep 2; done > load.log 2>&1 &")
 
     prometheus.expect("TicketingNothingCommitted|TicketingNoLeader")
     reader.understands("TicketingNothingCommitted", "TicketingNoLeader")
     assert "entries_not_received" in reader.saw(logs(site))
-    reader.run(ping, machines[0], code=1)
-    reader.run(ping.replace("1472", "1372"), machines[0])
-    reader.run(lower, *machines)
+    reader.run(ping, hosts[0], code=1)
+    reader.run(ping.replace("1472", "1372"), hosts[0])
+    reader.run(lower, *hosts)
     site.office.run("touch enough")
     site.take()
     site.office.run("ticketing bench --callers 100 --duration 1s")
@@ -176,13 +176,13 @@ def test_a_wrong_mtu_on_every_link_is_reported_and_corrected(site: Site, reader:
 def test_hanging_disks_on_a_majority_are_reported(site: Site, reader: Reader) -> None:
     if shutil.which("strace") is None:
         pytest.skip("no strace in PATH")
-    machines = site.cluster()
+    hosts = site.cluster()
     site.start_job()
     prometheus = Prometheus(site, reader)
     leader = site.leader()
-    followers = [machine for machine in machines if machine is not leader]
-    for machine in followers:
-        machine.run("""strace -fqq -o /dev/null -p $(cat /var/lib/service/pid) \\
+    followers = [host for host in hosts if host is not leader]
+    for host in followers:
+        host.run("""strace -fqq -o /dev/null -p $(cat /var/lib/service/pid) \\
             --trace=fsync,fdatasync --inject=fsync,fdatasync:delay_exit=600s > strace.log 2>&1 &
             echo $! > tracer""")
     site.office.run(NEW_CLIENTS)
@@ -190,9 +190,9 @@ def test_hanging_disks_on_a_majority_are_reported(site: Site, reader: Reader) ->
     prometheus.expect("TicketingNothingCommitted|TicketingNoLeader")
     reader.understands("TicketingNothingCommitted")
     assert not is_granted(site)
-    for machine in followers:
-        assert "slow_disk" in reader.saw(machine.log)
-        machine.run("kill $(cat tracer)")
+    for host in followers:
+        assert "slow_disk" in reader.saw(host.log)
+        host.run("kill $(cat tracer)")
     site.take()
     prometheus.expect_end("TicketingNothingCommitted|TicketingNoLeader")
 

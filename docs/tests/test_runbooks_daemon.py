@@ -5,15 +5,15 @@ from __future__ import annotations
 import re
 
 import pytest
-from machines import REFERENCE, Machine, Site, eventually
+from hosts import REFERENCE, Host, Site, eventually
 from runbooks import Reader, follows
 from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
-THERE, BACK = "move.md#move-to-ticketingd", "move.md#move-back"
+THERE, BACK = "upgrade.md#move-to-ticketingd", "upgrade.md#move-back"
 SWITCH = "upgrade.md#switch-to-the-packages-unit"
-VERSION_3, TOOLS = "move.md#clients-of-protocol-version-3", "move.md#tools"
-CERTIFICATES, LIMITS = "move.md#settings-and-certificates", "move.md#limits"
+VERSION_3, TOOLS = "upgrade.md#clients-of-protocol-version-3", "upgrade.md#tools"
+CERTIFICATES, LIMITS = "upgrade.md#settings-and-certificates", "upgrade.md#limits"
 BACKUP = "backup.md#take-a-backup"
 ADMIN_SECRET = "/etc/ticketing/admin-secret"
 GRPC_CALL = f"""
@@ -35,16 +35,16 @@ time.sleep(86_400)
 
 
 @pytest.fixture
-def server(site: Site) -> Machine:
-    """A durable ticketing-server, on a machine that also has ticketingd and a client."""
-    machine = site.single()
-    machine.variables = site.office.variables | machine.variables
-    machine.run(f"echo 127.0.0.1 localhost {machine.host} > /etc/hosts")
-    return machine
+def server(site: Site) -> Host:
+    """A durable ticketing-server, on a host that also has ticketingd and a client."""
+    host = site.single()
+    host.variables = site.office.variables | host.variables
+    host.run(f"echo 127.0.0.1 localhost {host.name} > /etc/hosts")
+    return host
 
 
-def acquire(server: Machine, key: str, code: int = 0) -> str:
-    """Ask for a key from the server's own machine, and keep the ticket."""
+def acquire(server: Host, key: str, code: int = 0) -> str:
+    """Ask for a key from the server's own host, and keep the ticket."""
     return server.run(f"ticketing acquire -q --no-wait --lease 1h {key}", code)
 
 
@@ -52,30 +52,30 @@ def token_of(ticket: str) -> int:
     return int(ticket.partition(":")[0])
 
 
-def move(reader: Reader, section: str, machine: Machine, *, is_node: bool = False) -> None:
-    """Change a machine's program as a section says, and restart it."""
+def move(reader: Reader, section: str, host: Host, *, is_node: bool = False) -> None:
+    """Change a host's program as a section says, and restart it."""
     restart_server, restart_node = reader.blocks(THERE)
-    reader.run(*reader.blocks(SWITCH if section == THERE else BACK), machine)
-    reader.run(restart_node if is_node else restart_server, machine)
-    assert machine.runs_daemon() == (section == THERE)
+    reader.run(*reader.blocks(SWITCH if section == THERE else BACK), host)
+    reader.run(restart_node if is_node else restart_server, host)
+    assert host.runs_daemon() == (section == THERE)
 
 
-def limits_of(machine: Machine) -> list[float]:
+def limits_of(host: Host) -> list[float]:
     pattern = r'(?m)^ticketing_limit{resource="(?:connections|held_keys|waiters)"} (\S+)'
-    limits = sorted(map(float, re.findall(pattern, machine.get("/metrics"))))
+    limits = sorted(map(float, re.findall(pattern, host.get("/metrics"))))
     assert len(limits) == 3
     return limits
 
 
-def check_first(reader: Reader, *machines: Machine) -> None:
-    for machine in machines:
-        assert reader.run(reader.blocks(VERSION_3)[0], machine).split()[1] == "off"
-        assert "would start" in reader.run(*reader.blocks(CERTIFICATES), machine)
-        reader.run(*reader.blocks(LIMITS), machine)
+def check_first(reader: Reader, *hosts: Host) -> None:
+    for host in hosts:
+        assert reader.run(reader.blocks(VERSION_3)[0], host).split()[1] == "off"
+        assert "would start" in reader.run(*reader.blocks(CERTIFICATES), host)
+        reader.run(*reader.blocks(LIMITS), host)
 
 
 def test_a_durable_server_keeps_its_tickets_in_both_directions(
-    server: Machine, reader: Reader
+    server: Host, reader: Reader
 ) -> None:
     first = acquire(server, "first")
     check_first(reader, server)
@@ -92,42 +92,42 @@ def test_a_durable_server_keeps_its_tickets_in_both_directions(
     assert token_of(acquire(server, "third")) > token_of(second)
 
 
-@follows("move.md", LIMITS, THERE, BACK)
+@follows("upgrade.md#move-between-the-servers", LIMITS, THERE, BACK)
 def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Reader) -> None:
-    machines = [site.add(slot) for slot in range(3)]
-    for machine in machines:
-        machine.set(max_memory="1GiB")
-    site.start(machines)
+    hosts = [site.add(slot) for slot in range(3)]
+    for host in hosts:
+        host.set(max_memory="1GiB")
+    site.start(hosts)
     site.start_job()
     token = site.take("held")
     site.office.run("ticketing run held -- touch got > waiter.log 2>&1 &")
     eventually(lambda: site.leader().status()["waiters"], "a client waits")
-    a, b, _ = machines
+    a, b, _ = hosts
     limits = limits_of(a)
     both = "ticketing-server --print-settings; ticketingd --print-settings"
     derived = a.run(f"set -a; . /etc/ticketing/environment; {both}")
     for name in ("max-waiters", "max-held-keys"):
         in_python, in_daemon = map(int, re.findall(rf"(?m)^{name} +(\d+)", derived))
         assert in_python < in_daemon
-    check_first(reader, *machines)
+    check_first(reader, *hosts)
     reader.run(*reader.blocks(BACKUP), a)
 
     tokens = [token]
     for section in (THERE, BACK):
-        for slot, machine in enumerate(machines):
-            move(reader, section, machine, is_node=True)
-            reader.saw(machine.run("cat /var/lib/service/unit"))
-            assert limits_of(machine) == limits
-            if (leader := site.leader()) is not machine:
+        for slot, host in enumerate(hosts):
+            move(reader, section, host, is_node=True)
+            reader.saw(host.run("cat /var/lib/service/unit"))
+            assert limits_of(host) == limits
+            if (leader := site.leader()) is not host:
                 leader.admin(f"transfer --to {slot}")
-                eventually(lambda m=machine: site.leader() is m, "the moved node leads")
+                eventually(lambda host=host: site.leader() is host, "the moved node leads")
             site.expect_job()
             assert site.is_refused("held")
             tokens.append(site.take())
-            for each in machines:
+            for each in hosts:
                 each.wait_until_ready()
     assert tokens == sorted(set(tokens))
-    assert not any("version_3_peer" in machine.log for machine in machines)
+    assert not any("version_3_peer" in host.log for host in hosts)
     assert not (site.office.home / "got").exists()
     site.office.run(f"ticketing release {token}:held")
     eventually((site.office.home / "got").exists, "the waiter gets the key")
@@ -145,12 +145,12 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
 
 
 @follows(
-    "move.md#check-first", VERSION_3, TOOLS, CERTIFICATES, "ports.md#clients-of-protocol-version-3"
+    "upgrade.md#check-first", VERSION_3, TOOLS, CERTIFICATES, "ports.md#clients-of-protocol-version-3"
 )
 def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> None:
-    a, b, _ = machines = [site.add(slot) for slot in range(3)]
+    a, b, _ = hosts = [site.add(slot) for slot in range(3)]
     a.set(listen_v3="0.0.0.0:5226")
-    site.start(machines)
+    site.start(hosts)
     setting, connections = reader.blocks(VERSION_3)
     (check,) = reader.blocks(CERTIFICATES)
     assert "0.0.0.0:5226" in reader.run(setting, a)
@@ -158,7 +158,7 @@ def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> No
     assert not reader.run(connections, a, code=1)
     (site.office.home / "old.py").write_text(VERSION_3_CLIENT)
     cluster_id = a.status()["node"]["cluster_id"]
-    site.office.run(f"python old.py {a.host} {cluster_id} > old.log 2>&1 &")
+    site.office.run(f"python old.py {a.name} {cluster_id} > old.log 2>&1 &")
     eventually(lambda: a.attempt(connections).stdout.endswith(" 1.0\n"), "the client is counted")
     reader.run("ticketing ping", site.office)
 
@@ -180,7 +180,7 @@ def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> No
 
 
 @follows(BACKUP)
-def test_each_server_starts_from_the_backup_of_the_other(server: Machine, reader: Reader) -> None:
+def test_each_server_starts_from_the_backup_of_the_other(server: Host, reader: Reader) -> None:
     stop, restore, start = reader.blocks(RESTORE)
     for section, key in ((THERE, "first"), (BACK, "second")):
         token = token_of(acquire(server, key))
@@ -197,7 +197,7 @@ def test_each_server_starts_from_the_backup_of_the_other(server: Machine, reader
 
 
 @follows("admin.md#access", "ports.md#the-admin-port")
-def test_the_admin_port_of_each_server_admits_its_clients(server: Machine, reader: Reader) -> None:
+def test_the_admin_port_of_each_server_admits_its_clients(server: Host, reader: Reader) -> None:
     def administer() -> None:
         reader.admin(server, "status")
         reader.run(f"ticketing-admin --secret-file {ADMIN_SECRET} status", server)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from machines import Machine, Site, eventually
+from hosts import Host, Site, eventually
 from runbooks import Reader, follows, in_an_emergency
 from test_runbooks_recovery import RESTORE, choose, files_of
 
@@ -78,20 +78,20 @@ def test_lost_directories_give_no_key_a_second_holder(site: Site, reader: Reader
 
     server.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
     server.run("cp ticketing/deploy/systemd/node.env /etc/ticketing/environment")
-    machines = [server, site.add(1), site.add(2)]
-    site.start(machines)
+    hosts = [server, site.add(1), site.add(2)]
+    site.start(hosts)
     site.take("held")
-    for machine in machines:
-        machine.set(restart_grace="1h")
+    for host in hosts:
+        host.set(restart_grace="1h")
     reader.run(restart, server)
     server.run("rm -r /var/lib/ticketing")
     assert server.exit_code() == 4
-    machines[1].wait_until_ready()
+    hosts[1].wait_until_ready()
     reader.run(*reader.blocks("nodes.md#replacing-a-node"), server)
     site.take()
-    for machine in machines:
-        machine.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
-    site.start(machines)
+    for host in hosts:
+        host.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
+    site.start(hosts)
     assert site.is_paused("held")
     reader.saw(server.log)
 
@@ -126,8 +126,8 @@ def test_a_node_moves_to_another_name(site: Site, reader: Reader) -> None:
     d = site.add(1)
     reader.run(pack, b)
     b.copy("node.tar", d)
-    for machine in (a, c, d):
-        machine.set(cluster=",".join(f"{x.host}:5227/{x.host}:5225" for x in (a, d, c)))
+    for host in (a, c, d):
+        host.set(cluster=",".join(f"{x.name}:5227/{x.name}:5225" for x in (a, d, c)))
     reader.run(unpack, d)
     reader.run(restart, a, c)
     site.use([a, d, c])
@@ -152,37 +152,37 @@ def test_a_node_moves_with_its_name(site: Site, reader: Reader) -> None:
     site.expect_job()
 
 
-def change_release(reader: Reader, machine: Machine, commit: str = "") -> None:
+def change_release(reader: Reader, host: Host, commit: str = "") -> None:
     stop, start = reader.blocks("upgrade.md")
-    reader.run(stop, machine)
-    machine.install(commit)
-    reader.run(start, machine)
+    reader.run(stop, host)
+    host.install(commit)
+    reader.run(start, host)
 
 
 @follows("upgrade.md", "upgrade.md#the-table-version", "upgrade.md#going-back")
 def test_going_back_from_a_higher_table_version_needs_the_backup(
     site: Site, reader: Reader
 ) -> None:
-    a, b, c = machines = site.cluster("cab426a")
+    a, b, c = hosts = site.cluster("cab426a")
     token = site.take("held")
     eventually(lambda: a.status()["tickets"], "slot 0 has the ticket")
     reader.run(*reader.blocks("backup.md#take-a-backup"), a)
     site.start_job()
-    for machine in (a, b):
-        change_release(reader, machine)
+    for host in (a, b):
+        change_release(reader, host)
     if site.leader() is c:
         c.admin("transfer")
         eventually(lambda: site.leader() is not c, "an upgraded node leads")
     reader.saw(site.office.attempt("ticketing acquire --limit 2 semaphore").stdout)
     change_release(reader, c)
-    eventually(lambda: all(x.status()["table_version"] == 2 for x in machines), "the version rises")
-    reader.saw("".join(machine.log for machine in machines))
+    eventually(lambda: all(x.status()["table_version"] == 2 for x in hosts), "the version rises")
+    reader.saw("".join(host.log for host in hosts))
     assert re.search(r"table version +2\n", reader.admin(a, "status"))
     site.take(options="--limit 2")
 
     stop, start = reader.blocks("upgrade.md")
-    for machine in machines:
-        machine.wait_until_ready()
+    for host in hosts:
+        host.wait_until_ready()
     reader.run(stop, c)
     c.install("cab426a")
     c.run("systemctl start ticketing")
@@ -208,13 +208,13 @@ def test_going_back_from_a_higher_table_version_needs_the_backup(
     site.expect_job()
 
     stop, restore, start = reader.blocks(RESTORE)
-    reader.run(stop, *machines)
-    for machine in machines:
-        machine.install("cab426a")
+    reader.run(stop, *hosts)
+    for host in hosts:
+        host.install("cab426a")
     choose(reader, a, token, grace="1s")
     restore = restore.replace("ticketingd admin", "ticketing-admin")
     reader.run(restore.replace(' --tokens-above "$TOKEN"', ""), a)
-    reader.run(start, *machines)
+    reader.run(start, *hosts)
     assert site.take() > token
     assert site.is_refused("held")
 
@@ -222,12 +222,12 @@ def test_going_back_from_a_higher_table_version_needs_the_backup(
 def test_a_release_with_the_same_table_version_comes_back_node_by_node(
     site: Site, reader: Reader
 ) -> None:
-    machines = site.cluster("e7edcf54")
+    hosts = site.cluster("e7edcf54")
     site.start_job()
     for commit, grace in (("", "30s"), ("e7edcf54", "0")):
-        for machine in machines:
-            machine.set(restart_grace=grace)
-            change_release(reader, machine, commit)
+        for host in hosts:
+            host.set(restart_grace=grace)
+            change_release(reader, host, commit)
         site.expect_job()
         site.take(options="--limit 2")
 
@@ -237,13 +237,13 @@ def test_an_older_release_on_all_nodes_leaves_their_directories_intact(
     founder: str, site: Site
 ) -> None:
     def switch_all(commit: str = "") -> None:
-        for machine in machines:
-            machine.run("systemctl stop ticketing")
-            machine.install(commit)
-        for machine in machines:
-            machine.boot()
+        for host in hosts:
+            host.run("systemctl stop ticketing")
+            host.install(commit)
+        for host in hosts:
+            host.boot()
 
-    machines = site.cluster(founder)
+    hosts = site.cluster(founder)
     switch_all()
     eventually(lambda: site.leader().status()["table_version"] == 2, "the version rises")
     site.take("held", "--shared --lease 1h")

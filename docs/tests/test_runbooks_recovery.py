@@ -7,7 +7,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from machines import NAMES, Machine, Site, eventually
+from hosts import NAMES, Host, Site, eventually
 from runbooks import FIND_DATA_DIR, Reader, follows, in_an_emergency
 
 pytestmark = pytest.mark.slow
@@ -18,13 +18,13 @@ UNDO = "backup.md#undo-a-stop"
 HOUR_OF_TOKENS = 3_600_000 << 20
 
 
-def choose(reader: Reader, machine: Machine, highest: int, grace: str = "") -> None:
+def choose(reader: Reader, host: Host, highest: int, grace: str = "") -> None:
     """Find the highest token with the page's query, and set the page's variables."""
     variables, query = map(reader.use, reader.blocks(CHOOSE))
     with closing(sqlite3.connect(":memory:")) as database:
         database.execute(f"CREATE TABLE accounts AS SELECT 1 AS fence UNION SELECT {highest}")
         (found,) = database.execute(query).fetchone()
-    machine.profile = re.sub(r"\d{19}", str(found), variables) + (grace and f"GRACE={grace}")
+    host.profile = re.sub(r"\d{19}", str(found), variables) + (grace and f"GRACE={grace}")
 
 
 def pause_s(site: Site) -> float:
@@ -32,19 +32,19 @@ def pause_s(site: Site) -> float:
     return pause["left_s"] if pause else 0
 
 
-def dry_run(reader: Reader, survivors: list[Machine]) -> Machine:
+def dry_run(reader: Reader, survivors: list[Host]) -> Host:
     """Return the survivor that the page tells its reader to choose."""
     block = reader.blocks(RECOVER)[1]
 
-    def progress(machine: Machine) -> list[int]:
-        printed = reader.run(block, machine, code=2)
+    def progress(host: Host) -> list[int]:
+        printed = reader.run(block, host, code=2)
         return [int(re.findall(rf"\b{name} (\d+)", printed)[0]) for name in ("term", "entry")]
 
     return max(survivors, key=progress)
 
 
-def files_of(machine: Machine) -> set[str]:
-    return {path.name for path in (machine.folder / "lib/ticketing").iterdir()}
+def files_of(host: Host) -> set[str]:
+    return {path.name for path in (host.folder / "lib/ticketing").iterdir()}
 
 
 @in_an_emergency
@@ -82,7 +82,7 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
 @in_an_emergency
 @follows(RECOVER, "backup.md#shorten-a-pause")
 def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: Reader) -> None:
-    a, b, c = machines = site.cluster()
+    a, b, c = hosts = site.cluster()
     highest = site.take("held") + HOUR_OF_TOKENS
     eventually(lambda: c.status()["tickets"], "the survivor has the ticket")
     disable, _, recover, join = reader.blocks(RECOVER)
@@ -98,11 +98,11 @@ def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: 
     assert pause_s(site) > 80_000
     assert site.is_paused("free")
 
-    chosen = dry_run(reader, machines)
+    chosen = dry_run(reader, hosts)
     choose(reader, chosen, highest, grace="0s")
     reader.run(recover, chosen)
-    join = join.replace(c.host, chosen.host)
-    reader.run(join, *(each for each in machines if each is not chosen))
+    join = join.replace(c.name, chosen.name)
+    reader.run(join, *(each for each in hosts if each is not chosen))
     assert pause_s(site) == 0
     assert site.take("free") > highest
     assert site.is_refused("held")
@@ -210,7 +210,7 @@ def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
         old.boot()
         eventually(lambda old=old: "is stopped" in old.log, "the old node refuses to start")
     reader.run(undo, a, b)
-    reader.run(join.replace(c.host, a.host), c)
+    reader.run(join.replace(c.name, a.name), c)
     assert site.is_refused("held")
     site.take()
     site.restore_beside(c)
@@ -232,7 +232,7 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     assert "slot 4" in a.run(reader.saw("ticketingd admin grow --data-dir copy --slot 4 --slots 5"))
     a.run("systemctl start ticketing", code=1)
     assert "--cluster" in a.log.splitlines()[-1]
-    # The machines share /usr, so the package's copy of the file comes from the clone.
+    # The hosts share /usr, so the package's copy of the file comes from the clone.
     reader.understands("/usr/share/ticketing/environment")
     a.run("cp deploy/package/environment /etc/ticketing/environment")
     reader.run(start, a)
@@ -252,21 +252,21 @@ def test_three_nodes_become_five(site: Site, reader: Reader) -> None:
     token = site.take("held")
     eventually(lambda: old[0].status()["tickets"], "slot 0 has the ticket")
     reader.run(*reader.blocks("backup.md#take-a-backup"), old[0])
-    hosts = [f"{name}.example" for name in NAMES]
-    site.office.run(f"ticketing-server certificates certs --renew --host {','.join(hosts)}")
+    names = [f"{name}.example" for name in NAMES]
+    site.office.run(f"ticketing-server certificates certs --renew --host {','.join(names)}")
     site.office.copy("certs/server.pem", *old)
     site.office.copy("certs/server.key", *old)
     reader.run(reader.blocks("tls.md#renewing-the-certificate")[1], *old)
-    machines = [*old, site.add(3), site.add(4)]
-    for machine in machines:
-        machine.set(cluster=",".join(f"{host}:5227/{host}:5225" for host in hosts))
-    site.use(machines)
+    hosts = [*old, site.add(3), site.add(4)]
+    for host in hosts:
+        host.set(cluster=",".join(f"{name}:5227/{name}:5225" for name in names))
+    site.use(hosts)
 
     stop, _, start = reader.blocks(RESTORE)
     reader.run(stop, *old)
     choose(reader, old[0], token, grace="1s")
     reader.run(*reader.blocks("grow.md#from-three-nodes-to-five"), old[0])
-    reader.run(start, *machines)
+    reader.run(start, *hosts)
     reader.admin(old[0], "status")
     old[0].crash()
     old[1].crash()

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 import pytest
 import yaml
-from machines import DAEMON, Machine, Site, eventually
+from hosts import DAEMON, Host, Site, eventually
 from runbooks import Reader, follows
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 pytestmark = pytest.mark.slow
 CLUSTER_SECRET = "secrets.md#the-cluster-secret"
@@ -34,90 +34,90 @@ table inet cut {
 END"""
 
 
-def links(machine: Machine) -> list[str]:
-    return re.findall(r"^ticketing_raft_peer_up\S* (\d)", machine.get("/metrics"), re.MULTILINE)
+def links(host: Host) -> list[str]:
+    return re.findall(r"^ticketing_raft_peer_up\S* (\d)", host.get("/metrics"), re.MULTILINE)
 
 
-def reloading(reader: Reader, block: str, machine: Machine, what: str) -> None:
+def reloading(reader: Reader, block: str, host: Host, what: str) -> None:
     """Paste a block, and wait until the server has loaded its files."""
-    before = len(machine.log)
-    reader.run(block, machine)
+    before = len(host.log)
+    reader.run(block, host)
     loaded = re.compile(rf"reloaded .*what={what}\b")
-    eventually(lambda: loaded.search(machine.log[before:]), f"{machine.host} loads {what}")
-    reader.saw(machine.log[before:])
+    eventually(lambda: loaded.search(host.log[before:]), f"{host.name} loads {what}")
+    reader.saw(host.log[before:])
 
 
-def is_cut_off(machine: Machine, machines: Sequence[Machine]) -> bool:
+def is_cut_off(host: Host, hosts: Sequence[Host]) -> bool:
     """Make a node connect to the others again, and return whether a handshake is refused.
 
     Open connections would hide a mistake until some node restarts.
     """
-    machine.run(RESET)
-    eventually(lambda: links(machine) == ["0", "0"], "the connections end")
-    starts = [len(each.log) for each in machines]
-    machine.run("nft delete table inet cut")
+    host.run(RESET)
+    eventually(lambda: links(host) == ["0", "0"], "the connections end")
+    starts = [len(each.log) for each in hosts]
+    host.run("nft delete table inet cut")
 
     def is_refused() -> bool:
-        logs = "".join(each.log[start:] for each, start in zip(machines, starts, strict=True))
+        logs = "".join(each.log[start:] for each, start in zip(hosts, starts, strict=True))
         return bool(re.search(r"wrong_secret|certificate", logs))
 
-    eventually(lambda: is_refused() or links(machine) == ["1", "1"], "the nodes meet again")
+    eventually(lambda: is_refused() or links(host) == ["1", "1"], "the nodes meet again")
     return is_refused()
 
 
 @follows(CLUSTER_SECRET)
 def test_the_cluster_secret_changes_without_cutting_off_a_node(site: Site, reader: Reader) -> None:
-    a, b, c = machines = site.cluster()
+    a, b, c = hosts = site.cluster()
     site.start_job()
     make, *rounds, check = reader.blocks(CLUSTER_SECRET)
 
-    def values(machine: Machine) -> list[float]:
-        return [float(line.split()[1]) for line in reader.run(check, machine).splitlines()]
+    def values(host: Host) -> list[float]:
+        return [float(line.split()[1]) for line in reader.run(check, host).splitlines()]
 
     reader.run(make, a)
     a.copy("old-cluster-secret", b, c)
     a.copy("new-cluster-secret", b, c)
     for block in rounds:
         # The middle node both makes and accepts connections.
-        for machine in (b, c, a):
-            reloading(reader, block, machine, "peers")
-            assert not is_cut_off(machine, machines), block
-        for machine in machines:
-            eventually(lambda m=machine: values(m) == [1, 1], "all are up")
+        for host in (b, c, a):
+            reloading(reader, block, host, "peers")
+            assert not is_cut_off(host, hosts), block
+        for host in hosts:
+            eventually(lambda host=host: values(host) == [1, 1], "all are up")
     site.expect_job()
     assert a.run("cat /etc/ticketing/cluster-secret") == a.run("cat new-cluster-secret")
 
 
 def test_the_cluster_secret_needs_its_second_round(site: Site, reader: Reader) -> None:
     """Adding the new secret and removing the old one is enough only for the clients' secret."""
-    a, b, c = machines = site.cluster()
+    a, b, c = hosts = site.cluster()
     make, accept, _, remove, _ = reader.blocks(CLUSTER_SECRET)
     reader.run(make, a)
     a.copy("old-cluster-secret", b, c)
     a.copy("new-cluster-secret", b, c)
-    for machine in machines:
-        reloading(reader, accept, machine, "peers")
+    for host in hosts:
+        reloading(reader, accept, host, "peers")
     reloading(reader, remove, c, "peers")
-    assert is_cut_off(c, machines)
+    assert is_cut_off(c, hosts)
 
 
 @follows("secrets.md#changing-secrets-and-certificates", "secrets.md#the-clients-secret")
 def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reader) -> None:
-    machines, office = site.cluster(), site.office
+    hosts, office = site.cluster(), site.office
     site.start_job()
     office.run("cp secret old-secret")
     make, add = reader.blocks("secrets.md#the-clients-secret")
     reader.run(make, office)
-    office.copy("new-secret", *machines)
-    for machine in machines:
-        reloading(reader, add, machine, "secrets")
+    office.copy("new-secret", *hosts)
+    for host in hosts:
+        reloading(reader, add, host, "secrets")
     in_use = re.compile(r'ticketing_secret_connections{secret="default"} [1-9]')
     eventually(lambda: in_use.search(reader.get(site.leader(), "/metrics")), "the job is counted")
     assert 'ticketing_secret_connections{secret="green"} 0' in site.leader().get("/metrics")
     office.run("cp new-secret secret")
-    for machine in machines:
+    for host in hosts:
         delete = "sed -i 1d /etc/ticketing/secret; systemctl reload ticketing"
-        reloading(reader, delete, machine, "secrets")
+        reloading(reader, delete, host, "secrets")
     office.run("TICKETING_SECRET_FILE=old-secret ticketing acquire --no-wait k", code=77)
     site.expect_job()
 
@@ -170,27 +170,27 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
 
 @follows("tls.md#renewing-the-certificate", AUTHORITY)
 def test_the_authority_changes_without_cutting_off_a_node(site: Site, reader: Reader) -> None:
-    a, b, c = machines = site.cluster()
+    a, b, c = hosts = site.cluster()
     office = site.office
     site.start_job()
     renew, present = reader.blocks("tls.md#renewing-the-certificate")
     reader.run(renew, office)
     for name in ("certs/server.pem", "certs/server.key"):
-        office.copy(name, *machines)
-    for machine in machines:
-        reloading(reader, present, machine, "peers")
+        office.copy(name, *hosts)
+    for host in hosts:
+        reloading(reader, present, host, "peers")
     shown = "openssl s_client -connect a.example:5225 2> /dev/null | openssl x509"
     assert office.run(shown) == office.run("cat certs/server.pem")
 
     make, *rounds = reader.blocks(AUTHORITY)
     reader.run(make, office)
     reader.saw(office.run("ls certs/* new-certs/*"))
-    office.copy("new-certs", *machines)
+    office.copy("new-certs", *hosts)
     for block, trusted in zip(rounds, ("both.pem", "both.pem", "ca.pem"), strict=True):
         office.run(f"cp new-certs/{trusted} ca.pem")
-        for machine in (b, c, a):
-            reloading(reader, block, machine, "peers")
-            assert not is_cut_off(machine, machines), block
+        for host in (b, c, a):
+            reloading(reader, block, host, "peers")
+            assert not is_cut_off(host, hosts), block
         site.take()
     site.leader().run("systemctl restart ticketing")
     site.expect_job()
@@ -200,16 +200,16 @@ def test_the_authority_changes_without_cutting_off_a_node(site: Site, reader: Re
 def test_a_node_that_presents_a_new_authority_too_early_is_cut_off(
     site: Site, reader: Reader
 ) -> None:
-    _, b, _ = machines = site.cluster()
+    _, b, _ = hosts = site.cluster()
     make, trust, present, _ = reader.blocks(AUTHORITY)
     reader.run(make, site.office)
     site.office.copy("new-certs", b)
     for block in (trust, present):
         reloading(reader, block, b, "peers")
-    assert is_cut_off(b, machines)
+    assert is_cut_off(b, hosts)
     # The old and the new authority have the same name.
     cause = "is not in --peer-tls-ca" if site.program == DAEMON else "the certificate was rejected"
-    eventually(lambda: any(cause in each.log for each in machines), "a log names the cause")
+    eventually(lambda: any(cause in each.log for each in hosts), "a log names the cause")
 
 
 @follows(LOCKING_OUT)

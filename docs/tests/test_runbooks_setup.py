@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from machines import DAEMON, REFERENCE, Machine, Site, eventually
+from hosts import DAEMON, REFERENCE, Host, Site, eventually
 from runbooks import Reader, follows
 from test_runbooks_recovery import RESTORE, choose
 
@@ -17,20 +17,20 @@ OTHER_NAME = "troubleshooting.md#the-certificate-is-for-another-name"
 OTHER_SECRET = "troubleshooting.md#the-cluster-secrets-differ"
 
 
-def paste(site: Site, reader: Reader, block: str, machine: Machine) -> str:
+def paste(site: Site, reader: Reader, block: str, host: Host) -> str:
     """Paste a block, with the site's server in place of ticketingd."""
     pasted = re.sub(f"{DAEMON}(?! environment)", site.program, reader.use(block))
-    return reader.saw(machine.run(pasted))
+    return reader.saw(host.run(pasted))
 
 
-def edit(reader: Reader, machine: Machine, **settings: object) -> None:
+def edit(reader: Reader, host: Host, **settings: object) -> None:
     for name, value in settings.items():
-        machine.run(f"sed -i '/^TICKETING_{name.upper()}=/s/=.*/={value}/' {SETTINGS}")
-    reader.saw(machine.run(f"ls {SETTINGS}; cat {SETTINGS}; ls certs/ca.key || :"))
+        host.run(f"sed -i '/^TICKETING_{name.upper()}=/s/=.*/={value}/' {SETTINGS}")
+    reader.saw(host.run(f"ls {SETTINGS}; cat {SETTINGS}; ls certs/ca.key || :"))
 
 
-def new_client(site: Site, reader: Reader, source: Machine) -> Machine:
-    """Return a machine that has only the two files that a client needs."""
+def new_client(site: Site, reader: Reader, source: Host) -> Host:
+    """Return a host that has only the two files that a client needs."""
     client = site.connect()
     for name in ("secrets/secret", "secrets/ca.pem"):
         source.copy(name, client)
@@ -75,22 +75,22 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     "cluster.md#only-the-leader-serves-clients", "cluster.md#distance-between-nodes",
 )  # fmt: skip
 def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: Reader) -> None:
-    a, b, c = machines = [site.connect() for _ in range(3)]
+    a, b, c = hosts = [site.connect() for _ in range(3)]
     paste(site, reader, *reader.blocks("cluster.md#make-the-secrets"), a)
     a.copy("secrets", b, c)
     (start,) = reader.blocks(START)
-    for slot, machine in enumerate(machines):
-        edit(reader, machine, slot=slot, restart_grace="2s")
-        paste(site, reader, start, machine)
-        assert machine.runs_daemon() == (site.program == DAEMON)
+    for slot, host in enumerate(hosts):
+        edit(reader, host, slot=slot, restart_grace="2s")
+        paste(site, reader, start, host)
+        assert host.runs_daemon() == (site.program == DAEMON)
     reader.understands("30s")
     reader.run("sysctl net.ipv4.tcp_congestion_control", a)
     client = new_client(site, reader, a)
     (check,) = reader.blocks(CHECK)
 
     def first_token() -> int:
-        for machine in machines:
-            machine.wait_until_ready()
+        for host in hosts:
+            host.wait_until_ready()
         printed = reader.run(check, client)
         assert (printed.count(" leader "), printed.count(" follower ")) == (1, 2)
         return int(re.findall(r"I hold orders/42 with token (\d+)", printed)[0])
@@ -99,9 +99,9 @@ def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: 
     reader.run(*reader.blocks("backup.md#take-a-backup"), a)
     choose(reader, a, token, grace="2s")
     stop, restore, start = reader.blocks(RESTORE)
-    reader.run(stop, *machines)
+    reader.run(stop, *hosts)
     reader.run(restore, a)
-    reader.run(start, *machines)
+    reader.run(start, *hosts)
     assert first_token() > token
 
 
@@ -130,26 +130,26 @@ def test_the_slips_with_a_certificate_are_named_and_mended(site: Site, reader: R
 @follows(OTHER_SECRET)
 def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Reader) -> None:
     # The middle node both dials and is dialled, and each other node sees only one of the two.
-    _, b, _ = machines = [site.add(slot) for slot in range(3)]
+    _, b, _ = hosts = [site.add(slot) for slot in range(3)]
     b.run("ticketingd secret > /etc/ticketing/cluster-secret")
-    for machine in machines:
-        machine.run("systemctl start ticketing")
-    for machine in machines:
+    for host in hosts:
+        host.run("systemctl start ticketing")
+    for host in hosts:
         eventually(
-            lambda m=machine: "different cluster secrets" in reader.get(m, "/readyz"), "it is named"
+            lambda host=host: "different cluster secrets" in reader.get(host, "/readyz"), "it is named"
         )
-        assert "unreachable" not in machine.get("/readyz")
-        eventually(lambda m=machine: "peer_refused" in reader.saw(m.log), "it is logged")
+        assert "unreachable" not in host.get("/readyz")
+        eventually(lambda host=host: "peer_refused" in reader.saw(host.log), "it is logged")
     compare, load = reader.blocks(OTHER_SECRET)
-    assert len({reader.run(compare, machine) for machine in machines}) == 2
+    assert len({reader.run(compare, host) for host in hosts}) == 2
 
     # A node that is merely down must not be blamed on the secret.
     b.run("systemctl stop ticketing")
-    eventually(lambda: "slot 1 is unreachable" in machines[0].get("/readyz"), "it is forgotten")
+    eventually(lambda: "slot 1 is unreachable" in hosts[0].get("/readyz"), "it is forgotten")
     b.run("systemctl start ticketing")
     reader.run(load, b)
-    for machine in machines:
-        machine.wait_until_ready()
+    for host in hosts:
+        host.wait_until_ready()
 
 
 @follows("ports.md", "ports.md#signals-and-the-ready-file", "ports.md#exit-codes")

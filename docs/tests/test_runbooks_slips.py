@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from machines import DAEMON, Site, eventually
+from hosts import DAEMON, Site, eventually
 from runbooks import Reader
 from test_runbooks_recovery import RECOVER, RESTORE, choose, dry_run, files_of
 
@@ -42,8 +42,8 @@ def test_the_only_survivor_is_not_emptied_by_mistake(site: Site, reader: Reader)
 
 
 def test_no_node_starts_empty_if_the_restore_is_left_out(site: Site, reader: Reader) -> None:
-    machines = site.cluster()
+    hosts = site.cluster()
     stop, _, start = reader.blocks(RESTORE)
-    reader.run(stop, *machines)
-    reader.run(start, *machines, code=7)
-    assert not any(machine.is_running for machine in machines)
+    reader.run(stop, *hosts)
+    reader.run(start, *hosts, code=7)
+    assert not any(host.is_running for host in hosts)

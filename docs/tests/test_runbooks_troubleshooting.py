@@ -6,10 +6,10 @@ import re
 
 import pytest
 from alerting import rules
-from machines import Site, eventually
+from hosts import Site, eventually
 from runbooks import Reader, follows, sections
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release.source import REPOSITORY
 
 PAGE = "troubleshooting.md"
@@ -63,9 +63,9 @@ def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> Non
 
     (look_up,) = reader.blocks(f"{PAGE}#names-resolve-slowly-or-not-at-all")
     assert b.address in reader.run(look_up, a)
-    for machine in (a, b, c):
-        machine.run("rm -f /etc/resolv.conf; echo nameserver 127.0.0.1 > /etc/resolv.conf")
-        (machine.folder / "etc/hosts").write_text(f"{machine.address} {machine.host}\n")
+    for host in (a, b, c):
+        host.run("rm -f /etc/resolv.conf; echo nameserver 127.0.0.1 > /etc/resolv.conf")
+        (host.folder / "etc/hosts").write_text(f"{host.address} {host.name}\n")
     reader.run(look_up, a, code=2)
     c.run("systemctl start ticketing")
     eventually(lambda: "peer_dns" in a.log + b.log + c.log, "the log names DNS")
@@ -90,9 +90,9 @@ def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None
     server.run("systemctl start ticketing")
     reader.saw(" ".join(rules()))
 
-    reader.run(f"TICKETING_URL=ticketings://{server.host}:5225 ticketing ping", office)
+    reader.run(f"TICKETING_URL=ticketings://{server.name}:5225 ticketing ping", office)
     reader.understands("ticketings://")
-    plain = f"unset TICKETING_CA_FILE; TICKETING_URL=ticketing://{server.host}:5225 ticketing check"
+    plain = f"unset TICKETING_CA_FILE; TICKETING_URL=ticketing://{server.name}:5225 ticketing check"
     reader.run(plain, office, code=69)
     (key_type,) = reader.blocks(f"{PAGE}#a-crowd-returns-over-tls")
     reader.run(key_type, server)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 import ticketing_server.web
-from machines import DAEMON, Site, eventually
+from hosts import DAEMON, Site, eventually
 from runbooks import Reader, follows
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 pytestmark = pytest.mark.slow
 SHIFTED_CLOCK = ROOT / "integrations/tests/shifted_clock.c"
@@ -19,7 +19,7 @@ SHIFTED_CLOCK = ROOT / "integrations/tests/shifted_clock.c"
 
 @follows("admin.md", "admin.md#release-a-teams-tickets")
 def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader) -> None:
-    machines = site.cluster()
+    hosts = site.cluster()
     token = site.take("held")
     site.office.run("ticketing acquire held > next 2> /dev/null &")
     leader = site.leader()
@@ -40,9 +40,9 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     assert "released 1 ticket" in reader.run(release, leader)
     site.take("billing/1")
 
-    slot = (machines.index(leader) + 1) % 3
+    slot = (hosts.index(leader) + 1) % 3
     reader.admin(leader, f"transfer --to {slot}")
-    eventually(lambda: site.leader() is machines[slot], "the other node leads")
+    eventually(lambda: site.leader() is hosts[slot], "the other node leads")
     status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketingd admin status"
     reader.run(f"TICKETING_ADMIN_ADDRESS=127.0.0.1:5229 {status}", leader)
     reader.admin(leader, "drain")
@@ -54,25 +54,25 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
 
 @follows("console.md", "console.md#actions")
 def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
-    machine = site.add(0)
-    machine.run("systemctl start ticketing")
-    # These machines have no SSH server, so the test opens the far end of the tunnel.
+    host = site.add(0)
+    host.run("systemctl start ticketing")
+    # These hosts have no SSH server, so the test opens the far end of the tunnel.
     (tunnel,) = map(reader.use, reader.blocks("console.md"))
-    assert f"-L 5228:127.0.0.1:5228 {machine.host}" in tunnel
-    assert "<html" in machine.get("/")
-    assert json.loads(machine.get("/console/overview"))
-    reader.saw(machine.run("cat /etc/ticketing/environment; systemctl stop ticketing"))
+    assert f"-L 5228:127.0.0.1:5228 {host.name}" in tunnel
+    assert "<html" in host.get("/")
+    assert json.loads(host.get("/console/overview"))
+    reader.saw(host.run("cat /etc/ticketing/environment; systemctl stop ticketing"))
 
     (start,) = reader.blocks("console.md#actions")
-    machine.run(f"( {reader.use(start).replace(DAEMON, site.program)}) > log 2>&1 &")
-    machine.wait_until_ready()
-    token = machine.run("ticketing acquire --lease 1h held").partition(":")[0]
-    assert "<html" in machine.get("/")
-    machine.run(f"""curl --fail -X POST -H 'Origin: http://127.0.0.1:5228' \\
+    host.run(f"( {reader.use(start).replace(DAEMON, site.program)}) > log 2>&1 &")
+    host.wait_until_ready()
+    token = host.run("ticketing acquire --lease 1h held").partition(":")[0]
+    assert "<html" in host.get("/")
+    host.run(f"""curl --fail -X POST -H 'Origin: http://127.0.0.1:5228' \\
         -H "Authorization: Bearer $(cat admin.secret)" \\
         'http://127.0.0.1:5228/console/release?key=held&token={token}&reason=hangs'""")
-    machine.run("ticketing acquire --no-wait held")
-    eventually(lambda: "hangs" in machine.run("cat log"), "the log has the reason")
+    host.run("ticketing acquire --no-wait held")
+    eventually(lambda: "hangs" in host.run("cat log"), "the log has the reason")
 
     # server/tests/programs/console/test_page.py clicks through the console in a browser.
     files = Path(ticketing_server.web.__file__).parent.rglob("*")
@@ -126,18 +126,18 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
 
 @follows("logs.md#warnings-about-safety")
 def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> None:
-    machines = [site.add(slot) for slot in range(3)]
-    machines[2].run(f"cc -shared -fPIC -o /etc/clock.so '{SHIFTED_CLOCK}'")
+    hosts = [site.add(slot) for slot in range(3)]
+    hosts[2].run(f"cc -shared -fPIC -o /etc/clock.so '{SHIFTED_CLOCK}'")
     for line in ("LD_PRELOAD=/etc/clock.so", "CLOCK_OFFSET_MS=3600000"):
-        machines[2].run(f"echo {line} >> /etc/ticketing/environment")
-    site.start(machines)
-    eventually(lambda: "clock_skew" in machines[0].log, "the clock is noticed")
-    machines[2].run("sed -i /^LD_PRELOAD=/d /etc/ticketing/environment")
+        hosts[2].run(f"echo {line} >> /etc/ticketing/environment")
+    site.start(hosts)
+    eventually(lambda: "clock_skew" in hosts[0].log, "the clock is noticed")
+    hosts[2].run("sed -i /^LD_PRELOAD=/d /etc/ticketing/environment")
 
     def lose_all_data() -> None:
-        for machine in machines:
-            machine.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
-        site.start(machines)
+        for host in hosts:
+            host.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
+        site.start(hosts)
 
     lose_all_data()
     leader = site.leader()
@@ -150,9 +150,9 @@ def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> No
     lose_all_data()
     site.take("held")
     site.office.attempt(f"ticketing extend {token}:held")
-    eventually(lambda: any("grace_too_short" in each.log for each in machines), "a node warns")
-    site.restore_beside(machines[2])
-    reader.saw("".join(each.log for each in machines))
+    eventually(lambda: any("grace_too_short" in each.log for each in hosts), "a node warns")
+    site.restore_beside(hosts[2])
+    reader.saw("".join(each.log for each in hosts))
     # test_runbooks_daemon.py has a cluster with both servers.
     reader.understands("version_3_peer", "ticketingd")
     # ticketingd's test_disk_space.py makes a leader's log unreadable.

@@ -15,7 +15,7 @@ import pytest
 from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.demo.recording import ROWS
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release.source import REPOSITORY
 
 sync_api = pytest.importorskip("playwright.sync_api", reason="playwright is not installed")

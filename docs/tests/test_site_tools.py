@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.adapters.languages import load_languages
 
-from tools import released
+from tools.builds import released
 from tools.release.source import REPOSITORY
 from tools.site import chart, links
 from tools.site.markdown import (

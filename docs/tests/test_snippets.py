@@ -20,8 +20,8 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import ServerProcess
 
-from tools import quickstart
-from tools.environments import ROOT
+from tools.trials import quickstart
+from tools.builds.environments import ROOT
 from tools.site.markdown import read, repository_files
 
 BIN = Path(sys.executable).parent

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from databases import Fenced, Result, Session
 from interleaving import BEGIN, COMMIT, Fact, Holder, Step
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 BALANCES = {1: 100, 2: 100}
 """The accounts at the start. There is no account 3."""

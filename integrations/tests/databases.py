@@ -26,7 +26,7 @@ import redis
 from pair import PATIENCE_S
 from pymysql.constants import ER
 
-from tools.toolchains import find_program
+from tools.builds.toolchains import find_program
 
 SQL_LEVELS = ("READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 LEVELS = {

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from pair import toolchain
 
-from tools.environments import ROOT
-from tools.quickstart import fresh_clone
+from tools.builds.environments import ROOT
+from tools.trials.quickstart import fresh_clone
 
 JAVA = ROOT / "clients/java"
 # An application starts sooner with these, which matters if several share a core.

@@ -24,7 +24,7 @@ from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 PATIENCE_S = 120 * TIME_SCALE
 LEASES_OVER_S = 3 * TIME_SCALE

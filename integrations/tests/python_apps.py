@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from pair import PATIENCE_S
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 _JOB = """

@@ -11,8 +11,8 @@ import pytest
 from pair import PATIENCE_S, Instance, check_pair, toolchain
 from ticketing_server.testing import ServerProcess
 
-from tools.environments import ROOT
-from tools.quickstart import fresh_clone
+from tools.builds.environments import ROOT
+from tools.trials.quickstart import fresh_clone
 
 CLIENT = ROOT / "clients/csharp"
 NAME = "Ticketing.AspNetCore.Example"

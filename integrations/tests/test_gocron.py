@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from pair import check_pair, toolchain
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 
 @pytest.fixture(scope="module")

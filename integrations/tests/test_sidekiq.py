@@ -15,7 +15,7 @@ from pair import PATIENCE_S, check_pair, toolchain
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 APPLICATION = ROOT / "integrations/sidekiq"
 PAGE = (ROOT / "docs/frameworks/sidekiq.md").read_text()

@@ -1,4 +1,4 @@
-"""Runs the Celery page's beat and worker on three machines, with its durations divided by 10."""
+"""Runs the Celery page's beat and worker on three hosts, with its durations divided by 10."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Runs the crontab in docs/recipes.md on three machines, with its durations divided by 12."""
+"""Runs the crontab in docs/recipes.md on three hosts, with its durations divided by 12."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from python_apps import PATH
 from ticks import Schedule, check_ticks
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 # A job that finishes its work after SIGTERM, which `ticketing run` passes on to all its processes.
 JOB = """#!/bin/sh

@@ -12,8 +12,8 @@ from pair import PATIENCE_S, Instance, toolchain
 from ticketing_server.testing import ServerProcess
 from ticks import Schedule, check_ticks
 
-from tools.environments import ROOT
-from tools.quickstart import fresh_clone
+from tools.builds.environments import ROOT
+from tools.trials.quickstart import fresh_clone
 
 PAGE = ROOT / "clients/go/gocronlock/README.md"
 SCHEDULE = Schedule(period_s=10, hold_s=5, lease_s=30)

@@ -17,8 +17,8 @@ from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerProcess
 from ticks import Schedule, check_ticks, faults_in
 
-from tools.environments import ROOT
-from tools.quickstart import fresh_clone
+from tools.builds.environments import ROOT
+from tools.trials.quickstart import fresh_clone
 
 # The pages' durations, divided by 5.
 SCALED = {'"0 * * * * *"': '"*/12 * * * * *"', "20_000": "4_000", "120_000": "24_000"}

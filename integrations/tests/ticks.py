@@ -49,7 +49,7 @@ from pair import PATIENCE_S, Instance
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerProcess, free_ports
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 OFFSETS_S = (0, -1, -2)
 SPREAD_S = max(OFFSETS_S) - min(OFFSETS_S)
@@ -131,7 +131,7 @@ def _build_clock(folder: Path) -> dict[str, str]:
     return {"LD_PRELOAD": str(library)}
 
 
-class _Machine:
+class _Host:
     """One of the three instances: a lasting process, or one process for each tick."""
 
     def __init__(self, number: int, start: Callable[[int, str], Instance]) -> None:
@@ -179,7 +179,7 @@ class _Trial:
         self.schedule = schedule
         self.per_tick = per_tick
         self.queued = queued
-        self.machines: list[_Machine] = []
+        self.hosts: list[_Host] = []
         self.killed: set[int] = set()
         self.excused: list[Span] = []
         self.stalls: list[Span] = []
@@ -194,7 +194,7 @@ class _Trial:
             now = time.time()
             if now - before > STALL_S:
                 self.stalls.append((before, now))
-            for one in self.machines if self.per_tick else ():
+            for one in self.hosts if self.per_tick else ():
                 was, has = ((t + one.offset_s) // self.schedule.period_s for t in (before, now))
                 if has > was:
                     one.launch()
@@ -216,7 +216,7 @@ class _Trial:
         shown = [
             ("the scenario", "\n".join(self.events)),
             ("JOB_LOG", self.log.read_text()),
-            *((one.name, one.output()) for one in self.machines),
+            *((one.name, one.output()) for one in self.hosts),
             ("the server", self.server.log),
         ]
         raise AssertionError("\n".join([why, *(f"--- {n}\n{text[-3000:]}" for n, text in shown)]))
@@ -226,7 +226,7 @@ class _Trial:
         while True:
             for fault in faults_in(self.lines(), self.schedule, self.killed, queued=self.queued):
                 self.fail(fault)
-            for one in () if self.per_tick else self.machines:
+            for one in () if self.per_tick else self.hosts:
                 if one.is_up and one.has_exited():
                     self.fail(f"{one.name} ended with {one.processes[0].process.returncode}")
             if found := find():
@@ -250,21 +250,21 @@ class _Trial:
 
         return self.wait_for(f"a run after {after_s:.0f}", find, after_s - time.time())
 
-    def catch_run(self) -> tuple[_Machine, int]:
+    def catch_run(self) -> tuple[_Host, int]:
         """Keep the next run from ending, and return its instance and process."""
         self.gate.touch()
         since = len(self.lines())
         pid, time_s = self.wait_for("a run to start", lambda: _starts(self.lines()[since:]))[0]
-        holder = next((one for one in self.machines if one.owns(pid)), None)
+        holder = next((one for one in self.hosts if one.owns(pid)), None)
         if holder is None:
             self.fail(f"process {pid} belongs to no instance, or didn't wait for JOB_GATE")
         if not self.queued and time_s > time.time() + holder.offset_s + EARLY_S:
             self.fail(f"the clock of {holder.name} is not shifted by {holder.offset_s} s")
         return holder, pid
 
-    def tickets_of(self, holder: _Machine) -> dict[str, float]:
+    def tickets_of(self, holder: _Host) -> dict[str, float]:
         """Return the time of each grant by its client, except those of other instances."""
-        others = [one for one in self.machines if one is not holder]
+        others = [one for one in self.hosts if one is not holder]
         now = time.time()
         return {
             ticket["client"]: now - ticket["held_s"]
@@ -349,7 +349,7 @@ class _Trial:
 
     def run(self, ready: str | None) -> None:
         if not self.per_tick:
-            for one in self.machines:
+            for one in self.hosts:
                 one.launch()
             self.wait_for("three instances to be ready", lambda: self.are_ready(ready))
         first = self.wait_for_run(self.note("the instances are ready") - self.schedule.period_s)
@@ -364,8 +364,8 @@ class _Trial:
 
     def are_ready(self, ready: str | None) -> bool:
         if ready is None:
-            return bool(self.status()["connections"] >= len(self.machines))
-        return all(re.search(ready, one.output()) for one in self.machines)
+            return bool(self.status()["connections"] >= len(self.hosts))
+        return all(re.search(ready, one.output()) for one in self.hosts)
 
 
 def check_ticks(
@@ -402,12 +402,12 @@ def check_ticks(
             own = {"INSTANCE": str(number), "CLOCK_OFFSET_MS": str(OFFSETS_S[number] * 1000)}
             return Instance(command, cwd, {**shared, **own}, folder / output)
 
-        trial.machines = [_Machine(number, start) for number in range(len(OFFSETS_S))]
-        for one in trial.machines:
+        trial.hosts = [_Host(number, start) for number in range(len(OFFSETS_S))]
+        for one in trial.hosts:
             stack.callback(one.kill)
         timekeeper = threading.Thread(target=trial.keep_time)
         timekeeper.start()
         stack.callback(timekeeper.join)
         stack.callback(trial.is_over.set)
         trial.run(ready)
-        return [one.output() for one in trial.machines]
+        return [one.output() for one in trial.hosts]

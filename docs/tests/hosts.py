@@ -1,7 +1,7 @@
-"""Builds the machines of docs/cluster.md from namespaces, so that commands run as written.
+"""Builds the hosts of docs/cluster.md from namespaces, so that commands run as written.
 
-Each machine has its own network, processes, `/etc` and `/var/lib`. `bin/systemctl` stands in for
-systemd. Clients run on one more machine, the office.
+Each host has its own network, processes, `/etc` and `/var/lib`. `bin/systemctl` stands in for
+systemd. Clients run on one more host, the office.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from typing import Any
 
 from ticketing_conformance.time_scale import TIME_SCALE
 
-from tools import released
-from tools.environments import ROOT
+from tools.builds import released
+from tools.builds.environments import ROOT
 
 WAIT_S = 90 * TIME_SCALE
 NAMES = "abcde"
@@ -55,17 +55,17 @@ def _setup_blocks() -> list[str]:
     return [secrets, install, start]
 
 
-class Machine:
-    """One machine. All of its processes end when it is closed."""
+class Host:
+    """One host. All of its processes end when it is closed."""
 
     def __init__(self, folder: Path, address: str, program: str = REFERENCE) -> None:
         self.folder, self.address, self.home = folder, address, folder / "home"
         self.program = program
         """The server that `install` takes from the current source."""
-        self.host = f"{folder.name}.example"
+        self.name = f"{folder.name}.example"
         self.variables = {"PATH": _PATH, "PYTHONPATH": PYTHONPATH}
         self.profile = ""
-        """Commands that the reader has run in this machine's shell, and that set variables."""
+        """Commands that the reader has run in this host's shell, and that set variables."""
         self.home.mkdir(parents=True)
         unshare = ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
         pipe = subprocess.PIPE
@@ -81,7 +81,7 @@ class Machine:
         """Run commands as root, up to the first that fails."""
         if self._installed() == REFERENCE:
             script = script.replace(ADMIN, "ticketing-admin")  # As admin.md says.
-        # The machines share /usr with this computer.
+        # The hosts share /usr with this computer.
         script = script.replace("/usr/local/bin/ticketingd", f"{self.home}/earlier-ticketingd")
         pid = self.init.pid
         enter = [
@@ -111,7 +111,7 @@ class Machine:
     def run(self, script: str, code: int = 0) -> str:
         """Run commands, check their exit code, and return what they print."""
         done = self.attempt(script)
-        assert done.returncode == code, f"{self.host}: {script}\n{done.stdout}\n{self.log[-3000:]}"
+        assert done.returncode == code, f"{self.name}: {script}\n{done.stdout}\n{self.log[-3000:]}"
         return done.stdout
 
     def admin(self, words: str, code: int = 0) -> str:
@@ -129,7 +129,7 @@ class Machine:
         return self.run("cat /proc/$(cat /var/lib/service/pid)/comm").strip() == DAEMON
 
     def wait_until_ready(self) -> None:
-        eventually(lambda: self.get("/readyz") == "ready\n", f"{self.host} is ready")
+        eventually(lambda: self.get("/readyz") == "ready\n", f"{self.name} is ready")
 
     def set(self, **settings: str) -> None:
         """Edit the service's environment file."""
@@ -140,8 +140,8 @@ class Machine:
             text = re.sub(rf"(?m)^{variable}=.*\n", "", text) + f"{variable}={value}\n"
         file.write_text(text)
 
-    def copy(self, name: str, *others: Machine) -> None:
-        """Copy a file or folder to the same place on other machines."""
+    def copy(self, name: str, *others: Host) -> None:
+        """Copy a file or folder to the same place on other hosts."""
         for other in others:
             subprocess.run(["cp", "-a", "--parents", name, other.home], cwd=self.home, check=True)
 
@@ -157,7 +157,7 @@ class Machine:
     def exit_code(self) -> int:
         """Wait until the server has exited, and return its exit code."""
         file = self.folder / "lib/service/exit"
-        eventually(lambda: file.exists() and file.read_text(), f"{self.host} exits")
+        eventually(lambda: file.exists() and file.read_text(), f"{self.name} exits")
         return int(file.read_text())
 
     def install(self, commit: str = "") -> None:
@@ -180,10 +180,10 @@ class Machine:
 
 
 class Site:
-    """The servers' machines, and the office."""
+    """The servers' hosts, and the office."""
 
     def __init__(self, folder: Path, program: str, daemon: Path) -> None:
-        """The machines run `program`, and have the build `daemon` of ticketingd."""
+        """The hosts run `program`, and have the build `daemon` of ticketingd."""
         self.folder, self.program = folder, program
         self._path = f"{_PATH}:{daemon.parent}"
         self._daemon = daemon
@@ -191,8 +191,8 @@ class Site:
         """Whether ticketingd is the only program of this project on the nodes that `add` makes."""
         self.has_mounts = False
         """Whether their data directories are mount points."""
-        self.machines: list[Machine] = []
-        self.office = Machine(folder / "office", "192.0.2.100")
+        self.hosts: list[Host] = []
+        self.office = Host(folder / "office", "192.0.2.100")
         self.office.run(f"""
             ip link add switch type bridge; ip link set switch up
             ip address add {self.office.address}/24 dev switch
@@ -204,111 +204,111 @@ class Site:
         self._keys = 0
 
     def close(self) -> None:
-        for machine in (*self.machines, self.office):
-            machine.close()
+        for host in (*self.hosts, self.office):
+            host.close()
 
-    def connect(self) -> Machine:
-        """Add a machine that is as docs/install.md leaves it."""
-        name = NAMES[len(self.machines)]
-        machine = Machine(self.folder / name, f"192.0.2.{len(self.machines) + 1}", self.program)
-        machine.variables["PATH"] = self._path
-        self.machines.append(machine)
+    def connect(self) -> Host:
+        """Add a host that is as docs/install.md leaves it."""
+        name = NAMES[len(self.hosts)]
+        host = Host(self.folder / name, f"192.0.2.{len(self.hosts) + 1}", self.program)
+        host.variables["PATH"] = self._path
+        self.hosts.append(host)
         cable = (
-            f"ip link add to-{name} master switch up type veth peer eth0 netns {machine.init.pid}"
+            f"ip link add to-{name} master switch up type veth peer eth0 netns {host.init.pid}"
         )
         subprocess.run(
             ["nsenter", f"-t{self.office.init.pid}", "--net", *cable.split()], check=True
         )
-        machine.run(f"ip address add {machine.address}/24 dev eth0; ip link set eth0 up")
-        (machine.home / "ticketing").symlink_to(ROOT)
-        (machine.home / "deploy").symlink_to(ROOT / "deploy")
-        machine.run("""
+        host.run(f"ip address add {host.address}/24 dev eth0; ip link set eth0 up")
+        (host.home / "ticketing").symlink_to(ROOT)
+        (host.home / "deploy").symlink_to(ROOT / "deploy")
+        host.run("""
             mkdir -p /etc/systemd/system
             id ticketing || useradd --system --user-group ticketing
             install -D -m 640 -g ticketing deploy/package/environment /etc/ticketing/environment
             cp deploy/package/ticketing.service /var/lib/service/packaged-unit
         """)
-        machine.install()
+        host.install()
         self.publish_names()
-        return machine
+        return host
 
-    def add(self, slot: int) -> Machine:
+    def add(self, slot: int) -> Host:
         """Set up one more node as the page says, with the office's current certificates."""
-        machine = self.connect()
-        shutil.copytree(self.office.home, machine.home, dirs_exist_ok=True)
-        machine.run("rm certs/ca.key; cp certs/ca.pem certs/server.pem certs/server.key secrets")
+        host = self.connect()
+        shutil.copytree(self.office.home, host.home, dirs_exist_ok=True)
+        host.run("rm certs/ca.key; cp certs/ca.pem certs/server.pem certs/server.key secrets")
         if self.has_only_daemon:
-            machine.variables["PATH"] = (
+            host.variables["PATH"] = (
                 f"{_BIN}:{self._daemon.parent}:/usr/sbin:/usr/bin:/sbin:/bin"
             )
-            machine.run("command -v ticketing-admin ticketing-server", code=1)
-        machine.run(_setup_blocks()[1])
+            host.run("command -v ticketing-admin ticketing-server", code=1)
+        host.run(_setup_blocks()[1])
         if self.has_mounts:
             data = "/var/lib/ticketing"
-            machine.run(f"install -d -m 700 -o ticketing -g ticketing {data} {data}/lost+found")
-            assert "busy" in machine.run(f"mount --bind {data} {data}; mv {data} {data}-1", code=1)
-        machine.set(slot=str(slot), restart_grace="0")
-        return machine
+            host.run(f"install -d -m 700 -o ticketing -g ticketing {data} {data}/lost+found")
+            assert "busy" in host.run(f"mount --bind {data} {data}; mv {data} {data}-1", code=1)
+        host.set(slot=str(slot), restart_grace="0")
+        return host
 
-    def publish_names(self, **moved: Machine) -> None:
-        """Give all machines the same names. `moved` maps a name's first label to its machine."""
-        named = {machine.folder.name: machine for machine in self.machines} | moved
-        lines = [f"{machine.address} {name}.example\n" for name, machine in named.items()]
-        for machine in (*self.machines, self.office):
-            (machine.folder / "etc/hosts").write_text("".join(["127.0.0.1 localhost\n", *lines]))
+    def publish_names(self, **moved: Host) -> None:
+        """Give all hosts the same names. `moved` maps a name's first label to its host."""
+        named = {host.folder.name: host for host in self.hosts} | moved
+        lines = [f"{host.address} {name}.example\n" for name, host in named.items()]
+        for host in (*self.hosts, self.office):
+            (host.folder / "etc/hosts").write_text("".join(["127.0.0.1 localhost\n", *lines]))
 
-    def start(self, machines: Sequence[Machine]) -> None:
-        """Start the service on these machines, and give their addresses to the clients."""
+    def start(self, hosts: Sequence[Host]) -> None:
+        """Start the service on these hosts, and give their addresses to the clients."""
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda machine: machine.run(_setup_blocks()[2]), machines))
-        for machine in machines:
-            machine.wait_until_ready()
-            if machine.variables["PYTHONPATH"] == PYTHONPATH:
-                assert machine.runs_daemon() == (self.program == DAEMON)
-        self.use(machines)
+            list(pool.map(lambda host: host.run(_setup_blocks()[2]), hosts))
+        for host in hosts:
+            host.wait_until_ready()
+            if host.variables["PYTHONPATH"] == PYTHONPATH:
+                assert host.runs_daemon() == (self.program == DAEMON)
+        self.use(hosts)
 
-    def cluster(self, commit: str = "", **settings: str) -> list[Machine]:
+    def cluster(self, commit: str = "", **settings: str) -> list[Host]:
         """Start three nodes of a release, or by default of the current server."""
-        machines = [self.add(slot) for slot in range(3)]
-        for machine in machines:
-            machine.install(commit)
-            machine.set(**settings)
-        self.start(machines)
-        return machines
+        hosts = [self.add(slot) for slot in range(3)]
+        for host in hosts:
+            host.install(commit)
+            host.set(**settings)
+        self.start(hosts)
+        return hosts
 
-    def single(self) -> Machine:
+    def single(self) -> Host:
         """Start one durable server, with an admin port."""
-        machine = self.add(0)
-        machine.run("cp ticketing/deploy/systemd/server.env /etc/ticketing/environment")
-        machine.set(admin_listen="127.0.0.1:5229", admin_secret_file="/etc/ticketing/admin-secret")
-        self.start([machine])
-        return machine
+        host = self.add(0)
+        host.run("cp ticketing/deploy/systemd/server.env /etc/ticketing/environment")
+        host.set(admin_listen="127.0.0.1:5229", admin_secret_file="/etc/ticketing/admin-secret")
+        self.start([host])
+        return host
 
-    def restore_beside(self, old: Machine) -> None:
+    def restore_beside(self, old: Host) -> None:
         """Restore the other nodes as a new cluster, and wait until `old` has met it."""
-        others = [machine for machine in self.machines if machine is not old]
+        others = [host for host in self.hosts if host is not old]
         first = others[0]
         first.admin("snapshot backup.snap")
-        for machine in self.machines:
-            machine.run("systemctl stop ticketing")
-        for machine in others:
-            machine.run("find /var/lib/ticketing -mindepth 1 -delete")
+        for host in self.hosts:
+            host.run("systemctl stop ticketing")
+        for host in others:
+            host.run("find /var/lib/ticketing -mindepth 1 -delete")
         first.run("ticketingd admin restore --snapshot backup.snap --data-dir /var/lib/ticketing")
         self.start(others)
         old.boot()
         eventually(lambda: all("two_clusters" in it.log for it in (first, old)), "both log it")
-        assert all(machine.is_running for machine in self.machines)
+        assert all(host.is_running for host in self.hosts)
 
-    def use(self, machines: Sequence[Machine]) -> None:
-        endpoints = ",".join(f"{machine.host}:5225" for machine in machines)
+    def use(self, hosts: Sequence[Host]) -> None:
+        endpoints = ",".join(f"{host.name}:5225" for host in hosts)
         self.office.variables["TICKETING_URL"] = f"ticketings://{endpoints}"
 
-    def leader(self) -> Machine:
-        found: list[Machine] = []
+    def leader(self) -> Host:
+        found: list[Host] = []
 
-        def look() -> list[Machine]:
+        def look() -> list[Host]:
             leads = re.compile(r"^ticketing_raft_is_leader 1", re.MULTILINE)
-            found[:] = [each for each in self.machines if leads.search(each.get("/metrics"))]
+            found[:] = [each for each in self.hosts if leads.search(each.get("/metrics"))]
             return found
 
         eventually(look, "a node leads")
