@@ -1,0 +1,56 @@
+"""Lets a test wait for a condition that it can only poll."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from ticketing_conformance.time_scale import TIME_SCALE
+
+WAIT_S = 60.0 * TIME_SCALE
+"""How long to wait for something that must happen. Only a failing test waits this long."""
+
+_Found = TypeVar("_Found")
+
+
+def eventually(
+    find: Callable[[], _Found | None],
+    what: str | Callable[[], object] = "the condition",
+    wait_s: float = WAIT_S,
+    *,
+    every_s: float = 0.02,
+) -> _Found:
+    """Call `find` until it returns a true value, and return that value.
+
+    After `wait_s`, raise an AssertionError that names `what`. If `what` is a function, it is called
+    only then, so it can quote a log. A caller that passes `wait_s` multiplies it by TIME_SCALE.
+    An exception from `find` ends the wait at once.
+    """
+    give_up_s = time.monotonic() + wait_s
+    while not (found := find()):
+        if time.monotonic() > give_up_s:
+            raise _timed_out(what, wait_s)
+        time.sleep(every_s)
+    return found
+
+
+async def eventually_async(
+    find: Callable[[], _Found | None],
+    what: str | Callable[[], object] = "the condition",
+    wait_s: float = WAIT_S,
+    *,
+    every_s: float = 0.005,
+) -> _Found:
+    """Wait as `eventually` does, but let the event loop run in between."""
+    give_up_s = time.monotonic() + wait_s
+    while not (found := find()):
+        if time.monotonic() > give_up_s:
+            raise _timed_out(what, wait_s)
+        await asyncio.sleep(every_s)
+    return found
+
+
+def _timed_out(what: str | Callable[[], object], wait_s: float) -> AssertionError:
+    return AssertionError(f"still waiting after {wait_s:g} s: {what() if callable(what) else what}")
