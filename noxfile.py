@@ -1,6 +1,6 @@
 """The repository's tasks. `./nox -l` lists them, and `./nox -s NAME` runs one.
 
-The sessions share the environments of `tools/environments.py`, and `tools/` does the work.
+The sessions share the environments of `tools/builds/environments.py`, and `tools/` does the work.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from pathlib import Path
 import nox
 
 sys.path.insert(0, str(Path(__file__).parent))
-from tools.environments import development, releasing, serving, table_folder
-from tools.native_node import native_folder
+from tools.builds.environments import development, releasing, serving, table_folder
+from tools.builds.rust_modules import native_folder
 
 nox.needs_version = ">=2024.4"
 nox.options.default_venv_backend = "none"
@@ -182,9 +182,9 @@ def spec(session: nox.Session) -> None:
         run(session, "-m", "ticketing_spec", command)
     if "CI" not in os.environ:
         run(session, "-m", "ticketing_conformance", "--write-golden")
-        run(session, "-m", "tools.server_files")
-        run(session, "-m", "tools.daemon_settings")
-        run(session, "-m", "tools.deploy_page")
+        run(session, "-m", "tools.generate.server_files")
+        run(session, "-m", "tools.generate.ticketingd_settings")
+        run(session, "-m", "tools.generate.deploy_page")
 
 
 @nox.session
@@ -222,4 +222,4 @@ def release(session: nox.Session) -> None:
 @nox.session
 def toolchains(session: nox.Session) -> None:
     """Install any missing test tools (Debian and Ubuntu only). `-- machines` adds that level's."""
-    run(session, "-m", "tools.toolchains", *session.posargs)
+    run(session, "-m", "tools.builds.toolchains", *session.posargs)

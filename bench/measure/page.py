@@ -15,7 +15,7 @@ from measure.failure_table import Outcome, Trial
 from measure.figure import OURS, Result, Round, longest_ms, requests_per_s
 from measure.figures import FIGURES
 from measure.servers import BenchError
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.site import chart
 
 PICTURE = chart.CHART.relative_to(ROOT)
@@ -95,7 +95,7 @@ def headline(results: Sequence[Result]) -> list[str]:
 
     key = rows["contended-key"]
     waits, grants = (
-        [table.number(key.side(side, value).median) for side in (OURS, key.first)]
+        [table.number(key.side(side, value).median) for side in (OURS, key.peer)]
         for value in (longest_ms, requests_per_s)
     )
 
@@ -121,7 +121,7 @@ def headline(results: Sequence[Result]) -> list[str]:
         f"**One `ticketingd` in memory** uses {share('ticketingd-one')} CPU time per request as"
         f" the better of Redis and Valkey, and {share('ticketingd')} with 64 requests at a time.",
         f"**If eight clients compete for one key,** the longest wait is {waits[0]} ms, at"
-        f" {grants[0]} grants a second. With the lock library {key.first}, it is {waits[1]} ms,"
+        f" {grants[0]} grants a second. With the lock library {key.peer}, it is {waits[1]} ms,"
         f" at {grants[1]} grants a second.",
     )
     items = (

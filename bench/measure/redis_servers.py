@@ -20,7 +20,7 @@ from ticketing_spec.own_tools import PROGRAMS
 from measure import load, servers
 from measure.figure import in_turns, requests_per_s
 from measure.servers import BenchError, Running
-from tools import toolchains
+from tools.builds import toolchains
 
 MISSING = (
     "REDIS OR VALKEY IS MISSING: the rows that compare with them are left out.\n"

@@ -15,7 +15,7 @@ from measure.figure import BEST, OURS, Result
 from measure.figures import FIGURES
 from measure.servers import BenchError
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 ROWS = [figure for figure in FIGURES if figure.table in table.PAGE]
 FILES = (page.PAGE, page.README, page.PICTURE)
@@ -23,8 +23,7 @@ FILES = (page.PAGE, page.README, page.PICTURE)
 
 def side(speed: float) -> dict[str, Any]:
     """Return every kind of measurement, for a side that is `speed` times as fast as the peer."""
-    costs = ("server_cpu_us_per_request", "cpu_us", "cpu_ms", "mb", "idle_mb")
-    costs += ("leader_mb", "follower_mb", "half_s", "last_s")
+    costs = ("server_cpu_us_per_request", "cpu_us", "mb", "half_s", "last_s")
     return {
         **dict.fromkeys(("requests_per_s", "pairs_per_s"), 1000 * speed),
         **dict.fromkeys(costs, 1 / speed),
@@ -35,7 +34,7 @@ def side(speed: float) -> dict[str, Any]:
 def save(path: Path, speed: float, *names: str) -> Path:
     """Save a run of the named rows, or of all."""
     results = [
-        Result(row, [{"Valkey" if row.first == BEST else row.first: side(1), OURS: side(speed)}])
+        Result(row, [{"Valkey" if row.peer == BEST else row.peer: side(1), OURS: side(speed)}])
         for row in ROWS
         if not names or row.name in names
     ]
@@ -129,7 +128,7 @@ def test_a_bad_file_or_page_changes_nothing(root: Path) -> None:
         (save(root / "part.json", 2, "cluster-8"), "rows are missing.* cluster-1 cluster-64 "),
         (save(root / "one.json", 2, "ticketingd-disk"), "missing.* ticketingd-disk-one"),
         (save_failures(root / "killed.json", 1, "killed"), "missing.* --faults frozen cut-off "),
-        (save(root / "none.json", 2, "durable"), "none of the saved rows"),
+        (save(root / "none.json", 2, "large-expiry"), "none of the saved rows"),
         (root / page.PAGE, "is not the JSON file of a saved run"),
         (save(root / "two.json", 2), "lacks the lines <!-- run: headline -->"),
     ):

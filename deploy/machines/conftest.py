@@ -10,9 +10,9 @@ from contextlib import ExitStack
 
 import pytest
 
+from tools.builds.toolchains import MACHINE_TOOLS, missing
 from tools.machines.machine import Machine, new_debian, resumed, with_docker
 from tools.machines.network import ADDRESSES, Office, private_network
-from tools.toolchains import MACHINE_TOOLS, missing
 
 
 def pytest_collection_finish() -> None:

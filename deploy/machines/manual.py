@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.machines import programs
 from tools.machines.machine import Machine, eventually
 from tools.machines.network import Office

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from manual import Client, copy_package
 from playwright.sync_api import sync_playwright
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.machines.machine import Machine
 from tools.machines.network import Office
 

@@ -8,7 +8,7 @@ import textwrap
 import pytest
 from manual import Client, blocks, choose_grace_and_token, command_in_text
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.machines.cache import run
 from tools.machines.images import output_of_reference_image
 from tools.machines.machine import Machine, eventually

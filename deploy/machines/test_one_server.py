@@ -18,7 +18,7 @@ from manual import (
     prepare_server,
 )
 
-from tools import released
+from tools.builds import released
 from tools.machines import programs
 from tools.machines.machine import Machine
 from tools.machines.network import Office

@@ -26,7 +26,7 @@ from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_spec.own_tools import put_on_path
 
-from tools import daemon_build
+from tools.builds import ticketingd_build
 
 DEPLOY = Path(__file__).resolve().parents[1]
 START_TIMEOUT_S = 60 * TIME_SCALE
@@ -42,7 +42,7 @@ def local_program(path: str) -> Path:
     if (name := Path(path).name) != DAEMON:
         return Path(sys.executable).with_name(name)
     try:
-        return Path(daemon_build.daemon())
+        return Path(ticketingd_build.ticketingd_path())
     except SystemExit as missing:
         pytest.skip(str(missing))
 

@@ -30,7 +30,7 @@ from manifests import CHART, helm, nodes_of, parse, render
 from ticketing_server.settings.table import BY_NAME, SETTINGS
 from ticketing_server.testing import free_ports
 
-from tools import deploy_page
+from tools.generate import deploy_page
 
 pytestmark = pytest.mark.slow
 axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe is not installed")

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 import pytest
 from form import PAGE, Form, shell
 
-from tools import released
+from tools.builds import released
 
 pytestmark = pytest.mark.slow
 AWKWARD = """it's "a" $(touch made) `touch made` & = % + <img src=x> é"""

@@ -17,7 +17,7 @@ from cryptography import x509
 from form import Form, Pasted, shell
 from ticketing_server.testing import free_ports
 
-from tools.quickstart import fresh_clone, new_user
+from tools.trials.quickstart import fresh_clone, new_user
 
 pytestmark = pytest.mark.slow
 EVERY_SYSTEM_HAS = ("sh", "cat", "cp", "install", "ln", "mkdir", "uname")

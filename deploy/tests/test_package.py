@@ -11,7 +11,7 @@ import pytest
 from containers import DEPLOY
 from settings_file import SettingsFile
 
-from tools import released
+from tools.builds import released
 
 UNITS = [DEPLOY / folder / "ticketing.service" for folder in ("package", "systemd")]
 LINE = "TICKETING_DATA_DIR=/var/lib/ticketing\n"

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from ticketing_conformance.time_scale import TIME_SCALE
 
-from tools.demo.recording import ROWS
 from tools.builds.environments import ROOT
+from tools.demo.recording import ROWS
 from tools.release.source import REPOSITORY
 
 sync_api = pytest.importorskip("playwright.sync_api", reason="playwright is not installed")

@@ -20,9 +20,9 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import ServerProcess
 
-from tools.trials import quickstart
 from tools.builds.environments import ROOT
 from tools.site.markdown import read, repository_files
+from tools.trials import quickstart
 
 BIN = Path(sys.executable).parent
 PAGES = repository_files("*.md", ":!spec")

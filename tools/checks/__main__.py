@@ -9,10 +9,10 @@ from collections.abc import Sequence
 
 from ticketing_conformance.share import names_in, share_of
 
+from tools.builds.environments import ROOT, WORK, table_folder
 from tools.checks.levels import LEVELS, TYPED, parts_of
 from tools.checks.parts import after_build
 from tools.checks.runner import Part, Runner
-from tools.environments import ROOT, WORK, table_folder
 
 SLOW_LEVELS = ("ci", "full", "before-release")
 

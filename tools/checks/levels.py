@@ -5,6 +5,9 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator, Sequence
 
+from tools.builds.environments import ROOT
+from tools.builds.released import COMMITS
+from tools.builds.toolchains import PYTHONS
 from tools.checks.parts import (
     CLIENTS,
     DAEMON,
@@ -29,9 +32,6 @@ from tools.checks.parts import (
 )
 from tools.checks.runner import CORES, SLOTS, Part
 from tools.checks.tasks import task_parts
-from tools.environments import ROOT
-from tools.released import COMMITS
-from tools.toolchains import PYTHONS
 
 TYPED = (
     "spec/src",
@@ -192,7 +192,7 @@ def lint() -> Iterator[Part]:
         "lint/table",
         f"cargo fmt {ENGINE} --all --check",
         f"cargo clippy {ENGINE} --all-targets --quiet -- -D warnings",
-        "python -m tools.daemon_layers",
+        "python -m tools.lint.ticketingd_layers",
         needs="cargo",
     )
     yield run(
@@ -203,22 +203,22 @@ def lint() -> Iterator[Part]:
     scripts = " ".join(f"deploy/package/{name}" for name in PACKAGE_SCRIPTS)
     yield run("lint/shell", f"shellcheck {scripts}", needs="shellcheck")
     yield run("lint/workflows", "actionlint", needs="actionlint")
-    form = ("python -m tools.deploy_page", f"{TSC} --project docs/deploy")
+    form = ("python -m tools.generate.deploy_page", f"{TSC} --project docs/deploy")
     yield generated("lint/form", *form, needs=str(ROOT / TSC))
 
 
 def packages() -> Iterator[Part]:
     """Builds each package, and tries it."""
-    yield run("packages/python", "python -m tools.packages python")
-    yield run("packages/table", "python -m tools.packages table", needs="cargo")
-    yield run("packages/ticketingd", "python -m tools.packages ticketingd", needs="cargo")
+    yield run("packages/python", "python -m tools.trials.packages python")
+    yield run("packages/table", "python -m tools.trials.packages table", needs="cargo")
+    yield run("packages/ticketingd", "python -m tools.trials.packages ticketingd", needs="cargo")
     yield from task_parts("packages")
 
 
 def _sources() -> Iterator[Part]:
     yield from lint()
     spec = (f"python -m ticketing_spec {step}" for step in ("check", "diff", "generate"))
-    yield generated("spec", *spec, "python -m tools.daemon_settings")
+    yield generated("spec", *spec, "python -m tools.generate.ticketingd_settings")
     yield generated("links", "python -m tools.site")
 
 

@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from ticketing_conformance.adapters.languages import load_languages
 
+from tools.builds.rust_modules import FOLDER as NATIVE_NODE
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
-from tools.native_node import FOLDER as NATIVE_NODE
 
 CLIENTS = frozenset(load_languages())
 ENGINE = "--manifest-path=server/engine/Cargo.toml"
@@ -78,7 +78,7 @@ def server_suite(name: str, words: str = "") -> Part:
 def compatibility(name: str, words: str, commits: Sequence[str]) -> Part:
     """Return a part that runs cases with one side from each of these released commits."""
     folder = f"conformance/report/{name.replace('/', '-')}"
-    line = f"python -m tools.compatibility {words} --require-all"
+    line = f"python -m tools.trials.compatibility {words} --require-all"
     commands = [command(f"{line} --commit={one} --report={folder}/{one}") for one in commits]
     return replace(harness(name, words), commands=commands, other_reports=f"{folder}/*/junit.xml")
 
@@ -132,7 +132,7 @@ def with_rust_node(part: Part) -> Part:
     """Build the Rust node for the part's Python code first, if cargo is there."""
     if _lacks("cargo"):
         return part
-    build = command("python -m tools.native_node")
+    build = command("python -m tools.builds.rust_modules")
     return importing(replace(part, first=(*part.first, build)), str(NATIVE_NODE))
 
 

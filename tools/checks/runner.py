@@ -16,8 +16,8 @@ from pathlib import Path
 
 from ticketing_server.driver.environment import clean_environment
 
+from tools.builds.environments import ROOT
 from tools.checks.reports import OUTCOMES, count, readable, stream_suffix, summary
-from tools.environments import ROOT
 
 CORES = min(os.cpu_count() or 1, 8)
 # Most tests spend much of their time waiting, so two of them share a core.

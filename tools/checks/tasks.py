@@ -10,9 +10,9 @@ from pathlib import Path
 
 from ticketing_conformance.adapters.languages import expand, load_languages
 
+from tools.builds.environments import ROOT
+from tools.builds.released import COMMITS, folder_of
 from tools.checks.runner import REPORTS, Part
-from tools.environments import ROOT
-from tools.released import COMMITS, folder_of
 
 TASKS = ("tests", "slow", "fuzz", "lint", "packages", "api")
 
@@ -33,7 +33,7 @@ def task_parts(
             expand(each) for command in tasks[task] for each in _per_release(command, commits)
         ]
         if any("{released}" in word for command in tasks[task] for word in command):
-            commands.insert(0, [sys.executable, "-m", "tools.released"])
+            commands.insert(0, [sys.executable, "-m", "tools.builds.released"])
         variables = load_languages()[language].environment if language else {}
         has_tests = task in ("tests", "slow")
         yield Part(

@@ -22,7 +22,7 @@ import ticketing
 from ticketing_conformance.cluster.history import TOKEN_FLOOR_SHIFT, Mark
 from ticketing_conformance.cluster.nodes import NATIVE, PYTHON, Cluster, Plan, now_ns
 
-from tools.daemon_build import daemon
+from tools.builds.ticketingd_build import ticketingd_path
 from tools.demo.recording import Line, picture
 
 NAMES = ("anna", "ben", "carla", "david", "emma", "felix")
@@ -184,7 +184,7 @@ def main() -> int:
     )
     options = parser.parse_args()
     logging.basicConfig(level=logging.ERROR)
-    program = (daemon(),) if options.node == NATIVE else ()
+    program = (ticketingd_path(),) if options.node == NATIVE else ()
     print(f"starting three nodes of {SERVERS[options.node]} …", flush=True)
     cluster = Cluster(Plan(environment={"TICKETING_SECRET": SECRET}, program=program))
     try:

@@ -20,7 +20,7 @@ import ticketing
 from playwright.async_api import async_playwright
 from ticketing_server.testing import running_cluster
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 PICTURE = ROOT / "docs" / "images" / "console.webp"
 WIDTH_PX = 1280

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tools.environments import ROOT, WORK
+from tools.builds.environments import ROOT, WORK
 
 CACHE = Path(os.environ.get("MACHINES_CACHE") or WORK / "machines").resolve()
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.machines.cache import CACHE, cached, digest_of, run
 from tools.machines.debian import root_folder
 from tools.machines.programs import DAEMON_SOURCES

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tools import released
-from tools.environments import ROOT
+from tools.builds import released
+from tools.builds.environments import ROOT
 from tools.machines.cache import CACHE, cached, digest_of, run
 
 DAEMON_SOURCES = ("server/engine", "server/src/ticketing_server/web/console")

@@ -6,7 +6,7 @@ import argparse
 import os
 import re
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release.recipes import RECIPES
 from tools.release.source import REPOSITORY
 from tools.release.version import NUMBER, current, differing

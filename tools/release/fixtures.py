@@ -30,7 +30,7 @@ import ticketing.sync
 from ticketing_server.admin.cli.command import main as run_admin
 from ticketing_server.testing import ClusterProcesses, ServerProcess
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release import names as released_names
 
 FIXTURES = ROOT / "server/tests/released/fixtures"

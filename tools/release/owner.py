@@ -12,7 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release.version import tracked
 
 SOURCE = "tools/release/source.py"

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tools.environments import ROOT, WORK
+from tools.builds.environments import ROOT, WORK
 from tools.release.source import REPOSITORY, copy_to
 from tools.release.version import current
 

@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release.version import current, tracked
 
 REPOSITORY = "https://github.com/ticketing-project/ticketing"

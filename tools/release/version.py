@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from fnmatch import fnmatch
 from pathlib import Path
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 NUMBER = r"(?:0|[1-9][0-9]*)(?:\.(?:0|[1-9][0-9]*)){2}"
 SOURCE = "server/src/ticketing_server/__init__.py"

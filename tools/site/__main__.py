@@ -11,8 +11,8 @@ from mkdocs.commands.build import build
 from mkdocs.config import load_config
 from mkdocs.exceptions import Abort
 
-from tools import languages_page
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
+from tools.generate import languages_page
 from tools.site import api_pages, chart, links
 
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 
 @dataclass(frozen=True)

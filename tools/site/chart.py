@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from html import escape
 from pathlib import Path
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 RESULTS = ROOT / "bench" / "README.md"
 CHART = ROOT / "docs" / "images" / "benchmark.svg"

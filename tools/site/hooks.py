@@ -9,7 +9,7 @@ from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 from ticketing_conformance.adapters.languages import load_languages
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.site import api_pages, redirects, scripts
 from tools.site.markdown import read, repository_files, slug, with_address
 from tools.site.pages import Pages

@@ -9,7 +9,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.site.markdown import anchors, repository_files, resolve, targets
 
 

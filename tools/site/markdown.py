@@ -8,7 +8,7 @@ import re
 import subprocess
 from collections.abc import Callable
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release.source import REPOSITORY
 
 FENCE = re.compile(r"^(```|~~~).*?^\1", re.MULTILINE | re.DOTALL)

@@ -11,7 +11,7 @@ import re
 import textwrap
 from collections.abc import Mapping
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.site import markdown
 from tools.site.markdown import read, repository_files
 

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import tarfile
 
-from tools.environments import WORK
+from tools.builds.environments import WORK
 
 PACKAGES = {
     "iframe-worker": ("1.0.4", "shim/index.js"),

@@ -9,6 +9,9 @@ from collections import Counter
 
 import pytest
 
+from tools.builds.environments import ROOT
+from tools.builds.released import COMMITS
+from tools.builds.toolchains import PYTHONS
 from tools.checks import __main__ as checks
 from tools.checks.__main__ import is_named
 from tools.checks.levels import parts_of
@@ -16,9 +19,6 @@ from tools.checks.parts import after_build
 from tools.checks.reports import count, readable
 from tools.checks.runner import REPORTS, SLOTS, Part, Runner, fits
 from tools.checks.tasks import task_parts
-from tools.environments import ROOT
-from tools.released import COMMITS
-from tools.toolchains import PYTHONS
 
 PASSED = "<testcase/>"
 FAILED = "<testcase><failure/></testcase>"

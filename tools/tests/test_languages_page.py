@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.adapters.languages import load_languages
 
-from tools.languages_page import PAGE, main, with_languages
+from tools.generate.languages_page import PAGE, main, with_languages
 
 LANGUAGES = list(load_languages().values())
 EMPTY = "before\n<!-- languages: x -->\nyesterday\n<!-- end of languages -->\nafter\n"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release import owner
 from tools.release.source import snapshot_to
 

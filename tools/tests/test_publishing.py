@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from ticketing_spec.own_tools import put_on_path
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 from tools.release import recipes
 from tools.release.recipes import IMAGES, RECIPES
 from tools.release.version import current

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tools.python_api import breakages
+from tools.lint.python_api import breakages
 
 FACTS = "class Facts:\n    def token(self): ...\n"
 TICKET = "class Ticket(Facts):\n    def release(self, wait=True): ...\n"

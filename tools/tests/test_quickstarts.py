@@ -14,7 +14,8 @@ import ticketing.sync
 from ticketing_conformance.adapters.languages import ROOT_DIR, load_languages
 from ticketing_server.testing import ServerProcess
 
-from tools.quickstart import (
+from tools.site.markdown import section
+from tools.trials.quickstart import (
     BadPage,
     CommandFailed,
     fresh_clone,
@@ -24,7 +25,6 @@ from tools.quickstart import (
     run,
     user_environment,
 )
-from tools.site.markdown import section
 
 LANGUAGES = load_languages()
 PROJECTS = tomllib.loads(Path(__file__).with_name("readme_projects.toml").read_text("utf-8"))

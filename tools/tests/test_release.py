@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tools.environments import ROOT
-from tools.packages import faults_of
+from tools.builds.environments import ROOT
 from tools.release import version
 from tools.release.__main__ import SERVERS, check
 from tools.release.recipes import RECIPES
 from tools.release.source import REPOSITORY, copy_to, relative_links, with_absolute_links
+from tools.trials.packages import faults_of
 
 NOT_OUR_VERSION = re.compile(
     r"(^|/)(tests?/|CHANGELOG\.md)|^(spec|conformance)/(?!pyproject)|^bench/(?!.*Cargo\.lock)"

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from ticketing_spec import own_tools
 
-from tools import toolchains
-from tools.toolchains import TOOLS, Tool, missing, packages_of, run_command
+from tools.builds import toolchains
+from tools.builds.toolchains import TOOLS, Tool, missing, packages_of, run_command
 
 THERE = Tool("shell", "tests", "sh", ("dash",))
 ABSENT = Tool("absent", "tests", "no-such-program-at-all", ("absent-one", "absent-two"))

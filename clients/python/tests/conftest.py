@@ -14,7 +14,7 @@ from ticketing._host import log
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, ServerThread
 
-from tools.daemon_build import daemon
+from tools.builds.ticketingd_build import ticketingd_path
 
 # Add the adapter to the import path. The tests need its codec, which can encode and decode every
 # frame type.
@@ -57,7 +57,7 @@ def _each_program(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
     if request.param == "ticketingd":
         if shutil.which("cargo") is None:
             pytest.skip("cargo is missing: https://rustup.rs")
-        monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [daemon()]))
+        monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [ticketingd_path()]))
 
 
 def assert_empty(server: ServerThread) -> None:

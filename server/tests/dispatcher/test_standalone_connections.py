@@ -19,7 +19,7 @@ from tests.dispatcher.dispatcher_driver import (
     names,
     only,
 )
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 VECTORS = ROOT / "spec" / "vectors"
 

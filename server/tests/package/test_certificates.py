@@ -17,7 +17,7 @@ from ticketing_server import certificates
 from ticketing_server.cli import main
 from ticketing_server.dispatcher.connections import LANGUAGES
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 SECRET = "0123456789abcdef0123456789abcdef"
 KEYS = ("ca.key", "server.key", "client.key")

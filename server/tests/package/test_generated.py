@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tools import server_files as generated
+from tools.generate import server_files as generated
 
 
 def test_the_messages_are_those_of_the_proto_file(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tools import server_files as generated
+from tools.generate import server_files as generated
 
 README = Path(__file__).resolve().parents[2] / "README.md"
 

@@ -21,7 +21,7 @@ from ticketing_server.testing import ClusterProcesses, ServerBroken, ServerProce
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
-from tools import daemon_build, released
+from tools.builds import released, ticketingd_build
 
 PYTHON = ServerProcess.command()
 CONSOLE = {"http_host": "localhost"}
@@ -32,7 +32,7 @@ CLUSTER_SECRET = "the-cluster-secret-of-these-tests"
 
 def ticketingd() -> list[str]:
     try:
-        return [daemon_build.daemon()]
+        return [ticketingd_build.ticketingd_path()]
     except SystemExit as missing:
         pytest.skip(str(missing))
 

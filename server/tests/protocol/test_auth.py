@@ -5,7 +5,7 @@ from __future__ import annotations
 from ticketing_server.protocol import auth, wire
 
 from tests.dispatcher.dispatcher_driver import Named
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 VECTORS = ROOT / "spec" / "vectors" / "v4-hashes.vec"
 

@@ -13,7 +13,7 @@ from ticketing_server.protocol import wire
 from ticketing_spec.codec import decode, encode
 
 from tests.dispatcher.dispatcher_driver import SPEC
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 VECTORS = ROOT / "spec" / "vectors"
 OPS = {

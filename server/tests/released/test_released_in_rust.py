@@ -26,8 +26,8 @@ from ticketing_server.storage.store import DEFAULT_SIZES
 from ticketing_sim.table_view import view
 from ticketing_sim.twin_store import Copy, compare_openings
 
+from tools.builds.released import COMMITS
 from tools.release.fixtures import BY_TICKETINGD
-from tools.released import COMMITS
 
 FIXTURES = Path(__file__).with_name("fixtures")
 WRITERS = (*COMMITS, *BY_TICKETINGD)

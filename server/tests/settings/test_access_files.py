@@ -7,7 +7,7 @@ from ticketing_server.settings import access
 from ticketing_server.settings.access import parse_rules, restrict, without_rule, without_secret
 from ticketing_server.settings.secrets import parse_secrets
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 _LINES = (ROOT / "spec/access-files.txt").read_text().splitlines()
 CASES = [line.split("\t") for line in _LINES if line and not line.startswith("#")]

@@ -6,7 +6,7 @@ import pytest
 from ticketing_server.admin.cli.parsing import DURATION
 from ticketing_server.settings.values import parse_duration_ms
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 _LINES = (ROOT / "spec/durations.txt").read_text("utf-8").splitlines()
 CASES = [line.split("\t") for line in _LINES if line and not line.startswith("#")]

@@ -6,7 +6,7 @@ import pytest
 from ticketing_server.settings import secrets
 from ticketing_server.settings.secrets import parse_secrets
 
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 _LINES = (ROOT / "spec/secret-files.txt").read_text().splitlines()
 CASES = [line.split("\t") for line in _LINES if line and not line.startswith("#")]

@@ -2,7 +2,7 @@
 //! the crate `ticketing-table`, and the rules for clients and the log to `ticketing-node`.
 //!
 //! `admin`, `console`, `http` and `metrics` do no I/O. They see the server as a `backend::Backend`, and
-//! `driver` connects everything to sockets and files. `tools/daemon_layers.py` lists which module may import which.
+//! `driver` connects everything to sockets and files. `tools/lint/ticketingd_layers.py` lists which module may import which.
 
 // The only exceptions are four calls into the C library, in `driver/memory.rs` and `driver/system.rs`.
 #![deny(unsafe_code)]

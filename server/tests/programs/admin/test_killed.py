@@ -18,7 +18,7 @@ from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, captured, com
 from tests.programs.marks import both_tools, compares_tools, starts_none
 from tests.programs.refusals import strace
 from tests.programs.servers import PYTHON, Server, released_server, ticketingd
-from tools import released
+from tools.builds import released
 
 pytestmark = pytest.mark.slow
 CALLS = "/^(pwrite64|f(data)?sync|rename.*|unlink.*|mkdir.*|ftruncate|[fl]?chown.*)$"

@@ -17,7 +17,7 @@ from tests.programs.admin_tool import at, from_json, give_lead, output, refusal
 from tests.programs.console.test_status_page import masked
 from tests.programs.marks import starts_both
 from tests.programs.servers import PYTHON, Cluster, Server, status
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 pytestmark = [pytest.mark.slow, starts_both]
 

@@ -25,8 +25,8 @@ from tests.programs.flood import release
 from tests.programs.marks import both_tools, starts_both, starts_none
 from tests.programs.released import test_released
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
+from tools.builds.released import COMMITS
 from tools.release.fixtures import FIXTURES, SETTINGS, access_settings, secret_of
-from tools.released import COMMITS
 
 pytestmark = pytest.mark.slow
 

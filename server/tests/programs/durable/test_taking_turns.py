@@ -24,8 +24,8 @@ from tests.programs.durable_servers import FILLER, durable, holder_tokens, inspe
 from tests.programs.flood import acquire, flooder, release
 from tests.programs.marks import starts_both
 from tests.programs.servers import PYTHON, Server
+from tools.builds.released import COMMITS
 from tools.release.fixtures import FIXTURES
-from tools.released import COMMITS
 
 pytestmark = [pytest.mark.slow, starts_both]
 

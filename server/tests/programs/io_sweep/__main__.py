@@ -19,7 +19,7 @@ from tests.programs.io_sweep import trial
 from tests.programs.io_sweep.cases import Case, Depth, Recording, cases_of, record
 from tests.programs.io_sweep.life import STEPS, Programs, Step
 from tests.programs.io_sweep.tracer import why_unavailable
-from tools import daemon_build
+from tools.builds import ticketingd_build
 from tools.checks.runner import CORES, SKIPPED_EXIT
 
 SERVERS = {"ticketingd": Depth.STEP, "ticketing-server": Depth.LIFE}
@@ -58,7 +58,7 @@ def _lives(names: set[str]) -> list[Sequence[Step]]:
 
 
 def _record(wanted: dict[str, set[str]], folder: Path) -> dict[str, dict[str, Recording]]:
-    daemon = [daemon_build.daemon()]
+    daemon = [ticketingd_build.ticketingd_path()]
     commands = {"ticketingd": daemon, "ticketing-server": ServerProcess.command()}
     found: dict[str, dict[str, Recording]] = {server: {} for server in wanted}
     with ThreadPoolExecutor() as pool:

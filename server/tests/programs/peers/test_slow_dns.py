@@ -18,7 +18,7 @@ from ticketing_server.testing import make_certificates, start_together
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.servers import Server
 from tests.programs.system_faults import HANG, SystemFaults
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 SECRET = "0123456789abcdef0123456789abcdef"
 

@@ -15,7 +15,7 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import admin
 from tests.programs.flood import CLIENT_IDS
 from tests.programs.servers import Cluster, Server, released_server
-from tools import released
+from tools.builds import released
 
 pytestmark = pytest.mark.slow
 

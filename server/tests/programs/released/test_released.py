@@ -19,6 +19,7 @@ from tests.patience import eventually
 from tests.programs.admin_tool import admin
 from tests.programs.marks import both_tools, only_python
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server
+from tools.builds.released import COMMITS
 from tools.release import names as released_names
 from tools.release.fixtures import (
     BY_TICKETINGD,
@@ -35,7 +36,6 @@ from tools.release.fixtures import (
     contents,
     secret_of,
 )
-from tools.released import COMMITS
 
 WRITERS = (*COMMITS, *BY_TICKETINGD)
 """The folders of fixtures. The tests treat each like a commit."""

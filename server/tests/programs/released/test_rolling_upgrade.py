@@ -21,8 +21,8 @@ from ticketing_server.testing import make_certificates
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.marks import only_python
 from tests.programs.servers import PYTHON, Cluster
-from tools import released
-from tools.daemon_build import daemon
+from tools.builds import released
+from tools.builds.ticketingd_build import ticketingd_path
 
 pytestmark = only_python("It chooses its programs itself, and ticketingd is among them.")
 
@@ -41,7 +41,7 @@ class Nodes(Cluster):
         source = f"PYTHONPATH={released.export(commit) / 'server/src'}"
         self._programs = {OLD: ["env", source, *PYTHON, "--engine=python"], REFERENCE: PYTHON}
         if new == NATIVE:
-            self._programs[NATIVE] = [daemon()]
+            self._programs[NATIVE] = [ticketingd_path()]
         self.tls, settings = None, {}
         if has_tls:
             files = make_certificates(folder)

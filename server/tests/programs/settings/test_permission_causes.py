@@ -27,8 +27,8 @@ from tests.programs.released import test_released
 from tests.programs.servers import run
 from tests.programs.settings.test_ticketingd import SECRET
 from tests.programs.tls.test_certificate_causes import Files, check, server_of
-from tools.environments import ROOT
-from tools.released import COMMITS
+from tools.builds.environments import ROOT
+from tools.builds.released import COMMITS
 
 pytestmark = pytest.mark.slow
 

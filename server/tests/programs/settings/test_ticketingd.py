@@ -22,7 +22,7 @@ from ticketing_server.testing import free_ports, make_certificates
 
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import PYTHON, Server, run
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 pytestmark = [
     only_ticketingd("They compare its command with the reference's settings, metrics and log."),

@@ -20,7 +20,7 @@ from tests.programs.flood import flooder, frame
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import Cluster, gauge
 from tests.programs.small_disks import MIB, directory_bound, small_disk
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 pytestmark = [pytest.mark.slow, only_ticketingd("The Python server is too slow for this load.")]
 

@@ -21,7 +21,7 @@ from tests.patience import WAIT_S
 from tests.programs.marks import only_python, only_ticketingd
 from tests.programs.servers import Server
 from tests.programs.tls.certificate_maker import DEFAULTS, certificates_of
-from tools.environments import ROOT
+from tools.builds.environments import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from ticketing_spec.model import read_spec
 
-from tools.environments import ROOT
-from tools.released import COMMITS, export
+from tools.builds.environments import ROOT
+from tools.builds.released import COMMITS, export
 
 COMMON_CASES = (
     "mixed/queue-in-order",
@@ -66,7 +66,7 @@ SIDES = {"clients": released_clients, "server": released_server}
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="python -m tools.compatibility", description=__doc__, allow_abbrev=False
+        prog="python -m tools.trials.compatibility", description=__doc__, allow_abbrev=False
     )
     parser.add_argument("side", choices=SIDES, help="the side that is from the released commit")
     parser.add_argument("--commit", choices=COMMITS, help="test only this released commit")

@@ -7,24 +7,26 @@ from dataclasses import replace
 import pytest
 from ticketing_server.settings.table import BY_NAME
 
-from tools import daemon_settings
+from tools.generate import ticketingd_settings
 
 
 def test_the_table_is_up_to_date() -> None:
-    committed = daemon_settings.DAEMON_SETTINGS.read_text("utf-8")
-    assert committed == daemon_settings.table(), "run `./nox -s spec`, and commit what it writes"
+    committed = ticketingd_settings.DAEMON_SETTINGS.read_text("utf-8")
+    assert committed == ticketingd_settings.table(), (
+        "run `./nox -s spec`, and commit what it writes"
+    )
 
 
 def test_ci_refuses_a_changed_default(monkeypatch: pytest.MonkeyPatch) -> None:
     changed = BY_NAME | {"max-lease": replace(BY_NAME["max-lease"], default="2d")}
-    monkeypatch.setattr(daemon_settings, "SETTINGS", changed.values())
+    monkeypatch.setattr(ticketingd_settings, "SETTINGS", changed.values())
     monkeypatch.setenv("CI", "true")
     with pytest.raises(SystemExit, match="is outdated"):
-        daemon_settings.main()
+        ticketingd_settings.main()
 
 
 def test_a_setting_that_ticketingd_cannot_follow_is_an_error() -> None:
     with pytest.raises(SystemExit, match="can't parse --cluster"):
-        daemon_settings.row(replace(BY_NAME["cluster"], parse=lambda text: text))
+        ticketingd_settings.row(replace(BY_NAME["cluster"], parse=lambda text: text))
     with pytest.raises(SystemExit, match="--admin-listen has changed"):
-        daemon_settings.row(replace(BY_NAME["admin-listen"], about="something else"))
+        ticketingd_settings.row(replace(BY_NAME["admin-listen"], about="something else"))

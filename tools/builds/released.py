@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tools.environments import ROOT, WORK
+from tools.builds.environments import ROOT, WORK
 
 COMMITS = ("cab426a", "e7edcf54", "31feb5d3", "0985f19c", "e37a5199")
 """The released commits, oldest first."""

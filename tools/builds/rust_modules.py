@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from server.sim.ticketing_sim.native_build import FILE_NAME, build
-from tools.environments import DEV, ENGINE, WORK
+from tools.builds.environments import DEV, ENGINE, WORK
 
 FOLDER = WORK / "native"
 

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from ticketing_server.testing import ServerProcess
 
-from tools import quickstart
 from tools.release.recipes import RECIPES, Recipe
 from tools.release.source import REPOSITORY, relative_links
+from tools.trials import quickstart
 
 ARCHIVES = (".whl", ".nupkg", ".gem", ".crate", ".tgz", ".gz")
 PAGES = ("README.md", "METADATA", "PKG-INFO")
@@ -72,7 +72,7 @@ def take_a_lock(recipe: Recipe, way: str, url: str) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m tools.packages", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.trials.packages", description=__doc__)
     parser.add_argument("name", choices=[name for name in RECIPES if RECIPES[name].install])
     recipe = RECIPES[parser.parse_args().name]
     recipe.make()

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-SOURCES = Path(__file__).parents[1] / "server/engine/ticketingd/src"
+SOURCES = Path(__file__).parents[2] / "server/engine/ticketingd/src"
 # From the top down. The modules of one layer may not use each other.
 LAYERS = (
     "cli",
@@ -45,7 +45,7 @@ def problems(sources: Path = SOURCES) -> Iterator[str]:
                 if used in _DEPTHS and _DEPTHS[used] <= _DEPTHS[own]:
                     yield f"{path.as_posix()} uses {used}, which is not below {own}"
         elif own not in ("lib", "main"):
-            yield f"{path.as_posix()} has no layer; add {own} to tools/daemon_layers.py"
+            yield f"{path.as_posix()} has no layer; add {own} to tools/lint/ticketingd_layers.py"
 
 
 if __name__ == "__main__":

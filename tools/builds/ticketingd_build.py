@@ -7,11 +7,11 @@ import shutil
 import subprocess
 from functools import cache
 
-from tools.environments import ENGINE
+from tools.builds.environments import ENGINE
 
 
 @cache
-def daemon() -> str:
+def ticketingd_path() -> str:
     """Return the program's path. Raise SystemExit if building it needs the missing cargo."""
     if given := os.environ.get("TICKETINGD"):
         if (found := shutil.which(given)) is None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.daemon_layers import problems
+from tools.lint.ticketingd_layers import problems
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""Installs and builds what the checks need."""

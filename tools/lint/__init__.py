@@ -1,0 +1,1 @@
+"""Checks the sources for what no ordinary linter knows."""

@@ -1,0 +1,1 @@
+"""Tries packages, quickstarts and released programs as a user would."""
