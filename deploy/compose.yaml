@@ -4,7 +4,7 @@
 #   echo TICKETING_PROGRAM=ticketingd >> .env
 #   docker compose up --detach --wait
 #
-# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/move.md first.
+# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/upgrade.md first.
 #
 # To take a backup of ticketingd:
 #
@@ -23,7 +23,7 @@ services:
     build:
       context: ../server
       dockerfile: ../deploy/Dockerfile${TICKETING_PROGRAM:+.${TICKETING_PROGRAM}}
-    image: ${TICKETING_PROGRAM:-ticketing-server}:0.4.0
+    image: ${TICKETING_PROGRAM:-ticketing-server}:0.5.0
     # No registry has this image, so Compose builds it.
     pull_policy: never
     environment:

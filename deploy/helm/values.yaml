@@ -1,8 +1,8 @@
 # The settings of the chart, with their defaults. A release's packaged chart names that release's image. To install from a clone, build
 # the image and push it to your registry. In the root of the clone, run:
 #
-#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:0.4.0 server
-#   docker push YOUR-REGISTRY/ticketingd:0.4.0
+#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:0.5.0 server
+#   docker push YOUR-REGISTRY/ticketingd:0.5.0
 #   helm install ticketing deploy/helm --namespace ticketing --create-namespace --set image.repository=YOUR-REGISTRY/ticketingd \
 #       --set resources.limits.memory=1Gi --set restartGrace=30s
 #

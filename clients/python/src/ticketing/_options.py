@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 else:
     OnEvent = _TlsOption = object
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 """The version of this package."""
 
 

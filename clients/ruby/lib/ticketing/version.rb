@@ -2,5 +2,5 @@
 
 module Ticketing
   # The version of this gem.
-  VERSION = '0.4.0'
+  VERSION = '0.5.0'
 end
