@@ -14,8 +14,8 @@ from pathlib import Path
 import nox
 
 sys.path.insert(0, str(Path(__file__).parent))
-from tools.builds.environments import development, releasing, serving, table_folder
-from tools.builds.rust_modules import native_folder
+from tools.builds.environments import development, releasing, serving
+from tools.builds.rust_modules import NODE, TABLE, built
 
 nox.needs_version = ">=2024.4"
 nox.options.default_venv_backend = "none"
@@ -34,7 +34,7 @@ def run(
     profile, `node` the Rust node for tests, and `folder` a place to import from.
     """
     environment = development(checks=checks)
-    imports = [folder, table_folder(table) if table else None, native_folder() if node else None]
+    imports = [folder, built(TABLE, table) if table else None, built(NODE) if node else None]
     variables = environment.variables()
     if any(imports):
         variables["PYTHONPATH"] = os.pathsep.join(str(Path(p).resolve()) for p in imports if p)
@@ -117,7 +117,7 @@ def conformance(session: nox.Session) -> None:
 def conformance_native(session: nox.Session) -> None:
     """Like `conformance`, but the servers use the compiled lock table. This needs Rust."""
     development()
-    if table_folder("checked") is None:
+    if built(TABLE) is None:
         session.error("install Rust, or run ./nox -s conformance")
     run(session, "-m", "ticketing_conformance", *session.posargs, table="checked")
 

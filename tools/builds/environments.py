@@ -1,4 +1,4 @@
-"""Creates the Python environments and builds the compiled lock table, each only once.
+"""Creates the Python environments, each only once.
 
 This module runs before anything is installed, so it uses only the standard library.
 """
@@ -104,7 +104,7 @@ def serving() -> Environment:
     sources = [project / name for project in projects for name in ("pyproject.toml", "src")]
     SERVE.install("the server", ["./server[fast]", "./clients/python"], sources)
     try:
-        wheel = table_wheel(SERVE, "release")
+        wheel = _table_wheel()
     except subprocess.CalledProcessError:
         print("the compiled lock table could not be built (see above), so it is left out")
         wheel = None
@@ -116,30 +116,13 @@ def serving() -> Environment:
     return SERVE
 
 
-def table_wheel(builder: Environment, profile: str) -> Path | None:
+def _table_wheel() -> Path | None:
     """Return a wheel of the compiled lock table, or None if building it needs the missing cargo."""
-    folder = WORK / "table" / f"{profile}-{digest(TABLE_SOURCES)}"
+    folder = WORK / "table" / digest(TABLE_SOURCES)
     if not any(folder.glob("*.whl")):
         if not shutil.which("cargo"):
             return None
         print("building the compiled lock table with cargo (once, about a minute) …", flush=True)
-        for outdated in folder.parent.glob(f"{profile}-*"):
-            shutil.rmtree(outdated)
-        settings = f"--config-settings=build-args=--profile={profile}"
-        builder.pip("wheel", "--no-deps", settings, f"--wheel-dir={folder}", str(ENGINE))
+        shutil.rmtree(folder.parent, ignore_errors=True)
+        SERVE.pip("wheel", "--no-deps", f"--wheel-dir={folder}", str(ENGINE))
     return next(folder.glob("*.whl"))
-
-
-def table_folder(profile: str) -> Path | None:
-    """Return a folder that gives servers the compiled table if it is on PYTHONPATH.
-
-    The table stays out of the environment, so that one environment can test both tables.
-    """
-    wheel = table_wheel(DEV, profile)
-    if wheel is None:
-        print("the compiled lock table is left out: cargo is not installed", flush=True)
-        return None
-    folder = wheel.parent / "installed"
-    if not folder.exists():
-        DEV.pip("install", "--no-deps", f"--target={folder}", str(wheel))
-    return folder

@@ -1,5 +1,6 @@
-"""Builds `ticketing_native`, through which the simulator and the tests call the Rust node.
+"""Builds the compiled table and the Rust node as modules for the tests and the simulator.
 
+They stay out of the environment, so that one environment can test with and without them.
 This module runs before anything is installed, so it uses only the standard library.
 """
 
@@ -10,25 +11,31 @@ import shutil
 import sys
 from pathlib import Path
 
-from server.sim.ticketing_sim.native_build import FILE_NAME, build
+from server.sim.ticketing_sim.native_build import NODE, SUFFIX, TABLE, build
 from tools.builds.environments import DEV, ENGINE, WORK
 
-FOLDER = WORK / "native"
+__all__ = ["NODE", "TABLE", "built", "folder_of"]
 
 
-def native_folder() -> Path | None:
-    """Build the module, and return the folder to put on PYTHONPATH, or None without cargo."""
+def folder_of(module: str, profile: str = "checked") -> Path:
+    """Return the folder to put on PYTHONPATH for a module with this cargo profile."""
+    return WORK / "modules" / f"{module}-{profile}"
+
+
+def built(module: str, profile: str = "checked") -> Path | None:
+    """Build a module, and return its folder, or None without cargo."""
     if not shutil.which("cargo"):
-        print("the Rust node is left out: cargo is not installed", flush=True)
+        print(f"the module {module} is left out: cargo is not installed", flush=True)
         return None
     python = shutil.which("python", path=DEV.bin) or sys.executable
-    built, module = build(ENGINE, python, "--profile=checked"), FOLDER / FILE_NAME
-    if not module.exists() or module.read_bytes() != built.read_bytes():
+    library = build(module, ENGINE, python, f"--profile={profile}")
+    file = folder_of(module, profile) / (module + SUFFIX)
+    if not file.exists() or file.read_bytes() != library.read_bytes():
         # Overwriting the file would crash a process that has loaded it.
-        FOLDER.mkdir(parents=True, exist_ok=True)
-        os.replace(shutil.copy(built, module.with_suffix(f".{os.getpid()}")), module)
-    return FOLDER
+        file.parent.mkdir(parents=True, exist_ok=True)
+        os.replace(shutil.copy(library, file.with_suffix(f".{os.getpid()}")), file)
+    return file.parent
 
 
 if __name__ == "__main__":
-    native_folder()
+    built(sys.argv[1])

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from ticketing_conformance.share import names_in, share_of
 
-from tools.builds.environments import ROOT, WORK, table_folder
+from tools.builds.environments import ROOT, WORK
 from tools.checks.levels import LEVELS, TYPED, parts_of
 from tools.checks.parts import after_build
 from tools.checks.runner import Part, Runner
@@ -22,9 +22,9 @@ def is_named(part: Part, names: Sequence[str]) -> bool:
     return any(name == part.name or name in part.name.split("/") for name in names)
 
 
-def parts_beyond(parts: Sequence[Part], table: str) -> list[Part]:
+def parts_beyond(parts: Sequence[Part]) -> list[Part]:
     """Return the parts of the slow levels that aren't among `parts`."""
-    slow = {part.name: part for level in SLOW_LEVELS for part in parts_of(level, table)}
+    slow = {part.name: part for level in SLOW_LEVELS for part in parts_of(level)}
     return [part for name, part in slow.items() if all(name != own.name for own in parts)]
 
 
@@ -46,15 +46,14 @@ def main(arguments: list[str]) -> int:
     options = parser.parse_args(arguments)
     if options.share and options.level != "ci":
         parser.error(f"--share goes with the level ci (got {options.level})")
-    table = str(table_folder("checked") or "") if options.level in ("tests", *SLOW_LEVELS) else ""
-    parts = parts_of(options.level, table)
+    parts = parts_of(options.level)
     if options.share:
-        slow = parts_beyond([*parts, *parts_of("tests")], table)
+        slow = parts_beyond([*parts, *parts_of("tests")])
         names = names_in(options.share, (part.name for part in slow))
         parts += [part for part in slow if part.name in names]
     for name in options.only:
         if options.level in ("ci", "full") and not any(is_named(part, [name]) for part in parts):
-            parts += [part for part in parts_beyond(parts, table) if is_named(part, [name])]
+            parts += [part for part in parts_beyond(parts) if is_named(part, [name])]
         if not any(is_named(part, [name]) for part in parts):
             known = ", ".join(part.name for part in parts)
             parser.error(f"--only must name one of {known} (got {name})")

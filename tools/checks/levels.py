@@ -19,7 +19,6 @@ from tools.checks.parts import (
     exit_hook,
     generated,
     harness,
-    importing,
     pytest,
     pytest_in_turn,
     run,
@@ -249,6 +248,6 @@ LEVELS = {
 }
 
 
-def parts_of(level: str, table: str = "") -> list[Part]:
-    """Return a level's parts. `table` is the folder with the compiled lock table, if any."""
-    return [importing(it, table) if table and it.uses_table else it for it in LEVELS[level]()]
+def parts_of(level: str) -> list[Part]:
+    """Return a level's parts."""
+    return list(LEVELS[level]())

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from ticketing_conformance.adapters.languages import load_languages
 
-from tools.builds.rust_modules import FOLDER as NATIVE_NODE
+from tools.builds.rust_modules import NODE, TABLE, folder_of
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 
 CLIENTS = frozenset(load_languages())
@@ -118,8 +118,8 @@ def building(part: Part, *languages: str) -> Part:
 
 
 def with_table(part: Part) -> Part:
-    """Give the part's Python servers the compiled lock table."""
-    return replace(part, uses_table=True)
+    """Give the part's Python servers the compiled table, if cargo is there."""
+    return _with_module(part, TABLE)
 
 
 def with_daemon(part: Part) -> Part:
@@ -130,16 +130,15 @@ def with_daemon(part: Part) -> Part:
 
 def with_rust_node(part: Part) -> Part:
     """Build the Rust node for the part's Python code first, if cargo is there."""
+    return _with_module(part, NODE)
+
+
+def _with_module(part: Part, module: str) -> Part:
     if _lacks("cargo"):
         return part
-    build = command("python -m tools.builds.rust_modules")
-    return importing(replace(part, first=(*part.first, build)), str(NATIVE_NODE))
-
-
-def importing(part: Part, folder: str) -> Part:
-    """Add a folder to the part's PYTHONPATH."""
-    paths = ":".join(filter(None, (part.environment.get("PYTHONPATH"), folder)))
-    return replace(part, environment={**part.environment, "PYTHONPATH": paths})
+    first = (*part.first, command(f"python -m tools.builds.rust_modules {module}"))
+    paths = ":".join(filter(None, (part.environment.get("PYTHONPATH"), str(folder_of(module)))))
+    return replace(part, first=first, environment={**part.environment, "PYTHONPATH": paths})
 
 
 def after_build(parts: Sequence[Part]) -> list[Part]:

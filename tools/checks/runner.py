@@ -49,8 +49,6 @@ class Part:
     """Why it can't run on this machine."""
     first: Sequence[Command] = ()
     """The builds that it shares with other parts. They run once, before any part."""
-    uses_table: bool = False
-    """Whether its Python servers get the compiled lock table."""
 
 
 @dataclass(frozen=True)

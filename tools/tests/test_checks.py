@@ -146,9 +146,8 @@ def test_a_package_lists_its_own_commands(tmp_path):
 
 
 @pytest.fixture
-def listed(monkeypatch, capsys):
+def listed(capsys):
     """A function that returns the names of the parts that a command line selects."""
-    monkeypatch.setattr(checks, "table_folder", lambda profile: None)
 
     def names(*words):
         assert checks.main([*words, "--list"]) == 0

@@ -1,4 +1,4 @@
-"""Compiles `ticketing_native`, through which the simulator and the tests call the Rust node.
+"""Compiles the Rust code that Python imports: the Rust node, and the compiled table.
 
 The tools import this module before anything is installed, so it uses only the standard library.
 """
@@ -11,17 +11,18 @@ import subprocess
 import sys
 from pathlib import Path
 
-_MODULE = "ticketing_native"
-FILE_NAME = _MODULE + (".pyd" if os.name == "nt" else ".so")
-"""The name under which Python finds the library."""
+NODE, TABLE = "ticketing_native", "ticketing_engine"
+_CRATES = {NODE: "ticketing-sim-node", TABLE: "ticketing-engine"}
+SUFFIX = ".pyd" if os.name == "nt" else ".so"
+"""Python finds a library under the module's name with this suffix."""
 
 
-def build(workspace: Path, python: str, *options: str) -> Path:
+def build(module: str, workspace: Path, python: str, *options: str) -> Path:
     """Build the module for this interpreter with these cargo options, and return the library.
 
     Raises `CalledProcessError` if cargo fails. Its messages go to the standard error.
     """
-    command = ["cargo", "rustc", "--locked", "-pticketing-sim-node", *options]
+    command = ["cargo", "rustc", "--locked", f"-p{_CRATES[module]}", *options]
     command.append("--message-format=json-render-diagnostics")
     if sys.platform == "darwin":
         command += ["--", "-Clink-arg=-undefined", "-Clink-arg=dynamic_lookup"]
@@ -31,6 +32,6 @@ def build(workspace: Path, python: str, *options: str) -> Path:
     (built,) = (
         Path(message["filenames"][0])
         for message in map(json.loads, done.stdout.splitlines())
-        if message["reason"] == "compiler-artifact" and message["target"]["name"] == _MODULE
+        if message["reason"] == "compiler-artifact" and message["target"]["name"] == module
     )
     return built

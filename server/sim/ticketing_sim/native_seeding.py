@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from ticketing_sim.native_build import FILE_NAME, build
+from ticketing_sim.native_build import NODE, SUFFIX, build
 from ticketing_sim.seeding import Patch, Stale
 
 ENGINE = Path(__file__).parents[2] / "engine"
@@ -50,4 +50,4 @@ def build_with(patches: Sequence[Patch], folder: Path) -> None:
         for twin in copy.rglob("*.rs"):
             if not (ENGINE / twin.relative_to(copy)).exists():
                 twin.unlink()
-        shutil.copy(build(copy, sys.executable, *_OPTIONS), folder / FILE_NAME)
+        shutil.copy(build(NODE, copy, sys.executable, *_OPTIONS), folder / (NODE + SUFFIX))
