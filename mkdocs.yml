@@ -69,6 +69,7 @@ not_in_nav: |
   /files/
   /docs/README.md
   /docs/deploying.md
+  /docs/operate/move.md
   /docs/operating.md
   /clients/*/CHANGELOG.md
 
@@ -123,7 +124,6 @@ nav:
           - docs/operate/upgrade.md
           - docs/operate/nodes.md
           - docs/operate/grow.md
-          - docs/operate/move.md
       - Day to day:
           - docs/operate/monitoring.md
           - docs/operate/admin.md

@@ -6,7 +6,7 @@
 #   echo TICKETING_PROGRAM=ticketingd >> .env.cluster
 #   docker compose --env-file .env.cluster --file compose.cluster.yaml up --build --detach --wait
 #
-# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/move.md first.
+# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/upgrade.md first.
 #
 # Clients connect to ticketing://127.0.0.1:5225,127.0.0.1:5235,127.0.0.1:5245. Nodes redirect clients to the addresses after each "/"
 # in TICKETING_CLUSTER. If your clients run in other containers, change these addresses to node0:5225, node1:5225 and node2:5225.

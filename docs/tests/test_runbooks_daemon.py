@@ -145,7 +145,11 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
 
 
 @follows(
-    "upgrade.md#check-first", VERSION_3, TOOLS, CERTIFICATES, "ports.md#clients-of-protocol-version-3"
+    "upgrade.md#check-first",
+    VERSION_3,
+    TOOLS,
+    CERTIFICATES,
+    "ports.md#clients-of-protocol-version-3",
 )
 def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> None:
     a, b, _ = hosts = [site.add(slot) for slot in range(3)]
