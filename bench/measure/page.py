@@ -120,9 +120,9 @@ def headline(results: Sequence[Result]) -> list[str]:
         f" disk and without TLS, they are {etcd('slow')}.",
         f"**One `ticketingd` in memory** uses {share('ticketingd-one')} CPU time per request as"
         f" the better of Redis and Valkey, and {share('ticketingd')} with 64 requests at a time.",
-        f"**If eight clients compete for one key,** the longest wait is {waits[0]} ms, at"
-        f" {grants[0]} grants a second. With the lock library {key.peer}, it is {waits[1]} ms,"
-        f" at {grants[1]} grants a second.",
+        "**If eight clients compete for one key on the Python server,** the longest wait is"
+        f" {waits[0]} ms, at {grants[0]} grants a second. With the lock library {key.peer},"
+        f" it is {waits[1]} ms, at {grants[1]} grants a second.",
     )
     items = (
         textwrap.fill(each, 140, initial_indent="- ", subsequent_indent="  ") for each in claims
