@@ -46,7 +46,7 @@ pub mod fields;
 pub mod formats_gen;
 mod frames;
 pub mod json;
-pub mod log;
+pub mod logger;
 pub mod peers;
 pub mod raft;
 pub mod storage;

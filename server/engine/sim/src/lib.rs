@@ -2,9 +2,9 @@
 //! `server/sim/ticketing_native.pyi` describes the module.
 
 mod directory;
-mod machine;
 mod node;
 mod raft;
+mod recorder;
 mod store;
 mod values;
 mod views;

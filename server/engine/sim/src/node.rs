@@ -16,7 +16,7 @@ use ticketing_node::cluster::serving::DISK_FULL;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::dispatcher::{Entropy, Limits, Mode, Secret, State};
 use ticketing_node::explain;
-use ticketing_node::log::{Level, Log};
+use ticketing_node::logger::{Level, Log};
 use ticketing_node::peers::messages::{Found, PeerHello};
 use ticketing_node::raft::messages::{Entry, Message, Snapshot};
 use ticketing_node::raft::timing::{Timing, Windows};
@@ -24,7 +24,7 @@ use ticketing_node::storage::reader::Reader;
 use ticketing_table::deadlines::NEVER;
 
 use crate::directory::{io_error, PyDirectory};
-use crate::machine::{Call, Recorder};
+use crate::recorder::{Call, Recorder};
 use crate::store::{refill, PyStore};
 use crate::values::{field, As, Object};
 use crate::views::{RaftView, ReplicaView};

@@ -5,7 +5,7 @@ mod peak;
 
 use ring::hmac;
 use ticketing_node::dispatcher::{Dispatcher, Limits, Memory, Secret};
-use ticketing_node::log::{Level, Log};
+use ticketing_node::logger::{Level, Log};
 use ticketing_table::constants_gen::*;
 use ticketingd::admin::calls::{Call, Host, Progress};
 use ticketingd::admin::guard::Guard;

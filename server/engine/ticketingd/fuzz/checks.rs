@@ -7,7 +7,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use ticketing_node::dispatcher::Secret;
 use ticketing_node::dispatcher::{Dispatcher, State};
-use ticketing_node::log::{Level, Log};
+use ticketing_node::logger::{Level, Log};
 use ticketing_table::constants_gen::*;
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::tls::certificate::Certificate;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use ticketing_node::log::{Level, Value};
+use ticketing_node::logger::{Level, Value};
 
 use crate::driver::core::Core;
 use crate::driver::Server;

@@ -7,19 +7,21 @@ use std::time::{Duration, Instant, SystemTime};
 
 use lexopt::{Arg, ValueExt};
 use ticketing_node::dispatcher::Limits;
-use ticketing_node::log::{Level, Log, Value};
+use ticketing_node::logger::{Level, Log, Value};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
 use crate::banner::announce;
 use crate::driver::core::Core;
-use crate::driver::signals::{self, Signals};
-use crate::driver::{memory, open_node, system, threads, Server};
+use crate::driver::node::open_node;
+use crate::driver::os::signals::{self, Signals};
+use crate::driver::os::{memory, system, threads};
+use crate::driver::Server;
 use crate::failure::Failure;
 use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
 use crate::settings::values::{show_duration, Address};
 use crate::settings::{self, Settings};
-use crate::{certificates, environment, joined, tool, VERSION};
+use crate::{admin_cli, certificates, environment, joined, VERSION};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
@@ -63,7 +65,7 @@ enum Action {
 pub fn main() -> ExitCode {
     system::use_built_in_resolver();
     if std::env::args_os().nth(1).is_some_and(|word| word == "admin") {
-        return tool::main();
+        return admin_cli::main();
     }
     signals::catch_reload();
     // A server whose state may be half changed could grant a key twice, so any panic stops it.
@@ -101,7 +103,7 @@ fn run() -> Result<(), Failure> {
                 return environment::run(&Vec::from_iter(words.raw_args()?))?.map_or(Ok(()), |text| print(&text));
             }
             Arg::Value(word) => {
-                let advice = word.to_str().and_then(tool::advice_for);
+                let advice = word.to_str().and_then(admin_cli::advice_for);
                 return Err(advice.map_or_else(|| Arg::Value(word).unexpected().into(), Failure::Settings));
             }
             _ => return Err(word.unexpected().into()),

@@ -1,6 +1,6 @@
 //! Parses HTTP requests, decides who may see keys or act, and encodes responses. A connection carries one request.
 
-use ticketing_node::log::readable;
+use ticketing_node::logger::readable;
 
 use crate::admin::guard::Guard;
 use crate::admin::messages_gen::Method;

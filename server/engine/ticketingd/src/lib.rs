@@ -4,10 +4,11 @@
 //! `admin`, `console`, `http` and `metrics` do no I/O. They see the server as a `backend::Backend`, and
 //! `driver` connects everything to sockets and files. `tools/lint/ticketingd_layers.py` lists which module may import which.
 
-// The only exceptions are four calls into the C library, in `driver/memory.rs` and `driver/system.rs`.
+// The only exceptions are four calls into the C library, in `driver/os/memory.rs` and `driver/os/system.rs`.
 #![deny(unsafe_code)]
 
 pub mod admin;
+mod admin_cli;
 pub mod backend;
 mod banner;
 mod certificates;
@@ -20,7 +21,6 @@ pub mod http;
 mod metrics;
 pub mod settings;
 mod status;
-mod tool;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

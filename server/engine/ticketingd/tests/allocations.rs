@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use ring::hmac;
-use ticketing_node::log::{Level, Log};
+use ticketing_node::logger::{Level, Log};
 use ticketing_table::constants_gen::*;
 use ticketingd::driver::core::InMemory;
 use ticketingd::driver::Server;

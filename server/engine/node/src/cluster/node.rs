@@ -23,7 +23,7 @@ use super::values::{File, NodeSettings, Stop};
 use super::versions::Versions;
 use crate::dispatcher::{Dispatcher, Limits, Secret};
 use crate::fields::hex;
-use crate::log::{Fields, Level, Log, Value};
+use crate::logger::{Fields, Level, Log, Value};
 use crate::peers::messages::{CardExtras, Found, PeerHello};
 use crate::raft::core::{Raft, FOUNDING_TERM};
 use crate::raft::messages::{Body, Message, Snapshot, COPIED_TERM};

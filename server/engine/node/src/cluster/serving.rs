@@ -23,7 +23,7 @@ use super::values::NodeSettings;
 use crate::dispatcher::{Connection, Dispatcher, LastFrame, Limits, Mode, Secret, Totals, PART_BYTES};
 use crate::fields::hex;
 use crate::frames::{self, Authority, Refusal};
-use crate::log::{Level, Log, Value};
+use crate::logger::{Level, Log, Value};
 use crate::raft::messages::Entry;
 use crate::SECOND;
 

@@ -8,7 +8,7 @@ use ticketing_table::constants_gen::*;
 use super::connection::{Identity, State};
 use super::{Dispatcher, Mode, Secret};
 use crate::frames::{Hello, Refusal};
-use crate::log::{Level, Value};
+use crate::logger::{Level, Value};
 
 impl<S, M: Mode> Dispatcher<S, M> {
     pub(super) fn take_hello(&mut self, handle: u32, data: &[u8], now: u64) {

@@ -2,7 +2,7 @@
 
 use super::Secret;
 use crate::frames::{Greeting, SHARING_PROTOCOL};
-use crate::log::{Fields, Value};
+use crate::logger::{Fields, Value};
 
 const LANGUAGES: [&str; 8] = ["c", "csharp", "go", "java", "javascript", "python", "ruby", "rust"];
 /// The capacity that an empty output buffer keeps while its client is active.

@@ -3,7 +3,7 @@
 use ticketing_table::counts::Event;
 
 use super::{Dispatcher, Mode};
-use crate::log::{Level, Value};
+use crate::logger::{Level, Value};
 use crate::SECOND;
 
 const TOP_USER_KEPT_NS: u64 = 10 * SECOND;

@@ -7,7 +7,7 @@ use ticketing_table::table::Table;
 
 use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
 use crate::frames::{self, Authority, Refusal};
-use crate::log::Log;
+use crate::logger::Log;
 
 /// Takes the place of `PART_BYTES` while a set waits, because one request can then cause much more work.
 const PART_BYTES_OF_SETS: usize = 1024;

@@ -30,7 +30,7 @@ pub use self::interface::{Limits, Mode, Secret};
 pub use self::memory::Memory;
 pub use self::totals::Totals;
 use crate::frames::{self, Authority, Refusal, NONCE_BYTES};
-use crate::log::{Fields, Level, Log, Value};
+use crate::logger::{Fields, Level, Log, Value};
 use crate::SECOND;
 
 /// Random bytes for a connection's nonce, for the delay of `auth_failed`, and for an eviction.

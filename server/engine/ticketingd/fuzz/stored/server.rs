@@ -11,7 +11,7 @@ use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{Compacted, File, NodeSettings, Outgoing, SnapshotPolicy};
 use ticketing_node::dispatcher::Limits;
 use ticketing_node::formats_gen::SECTOR_BYTES;
-use ticketing_node::log::Log;
+use ticketing_node::logger::Log;
 use ticketing_node::raft::saves::Save;
 use ticketing_node::raft::succession::Succession;
 use ticketing_node::storage::directory::Directory;

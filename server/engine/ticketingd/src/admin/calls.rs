@@ -4,7 +4,7 @@ use std::sync::mpsc::TryRecvError;
 
 use prost::Message;
 use ticketing_node::dispatcher::Mode;
-use ticketing_node::log::{readable, Fields, Level, Value};
+use ticketing_node::logger::{readable, Fields, Level, Value};
 use ticketing_node::SECOND;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::Table;

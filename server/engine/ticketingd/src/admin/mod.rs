@@ -1,6 +1,6 @@
 //! Administration: the calls of `spec/admin.proto` over HTTP/1.1, as the Connect protocol sends them.
 //!
-//! Nothing here does I/O. For each connection, `driver::admin` passes the input to a `request::Reader`,
+//! Nothing here does I/O. For each connection, `driver::http::admin` passes the input to a `request::Reader`,
 //! steps the resulting `calls::Call` once per turn, and sends the `response::Response`.
 
 pub(crate) mod answers;

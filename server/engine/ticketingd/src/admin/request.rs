@@ -1,6 +1,6 @@
 //! Parses a connection's only request, and decides from its headers whether to read its body.
 
-use ticketing_node::log::{Fields, Value};
+use ticketing_node::logger::{Fields, Value};
 
 use super::guard::Guard;
 use super::messages_gen::{Method, METHODS};

@@ -12,7 +12,7 @@ use ring::rand::SystemRandom;
 use ring::signature::{EcdsaKeyPair, KeyPair, ECDSA_P256_SHA256_ASN1_SIGNING as SIGNING};
 use rustls::pki_types::DnsName;
 
-use crate::driver::system;
+use crate::driver::os::system;
 use crate::settings::permissions::unreadable;
 use crate::settings::tls::certificate::{
     ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE, PURPOSES, SERVER_AUTH,

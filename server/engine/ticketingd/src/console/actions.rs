@@ -1,7 +1,7 @@
 //! Carries out the console's actions as calls of administration, so they have the same checks and log lines.
 
 use prost::Message;
-use ticketing_node::log::readable;
+use ticketing_node::logger::readable;
 
 use super::parameters::{unescaped, Parameters};
 use crate::admin::calls::{no_such_ticket, Call, Host, Progress, REASON_CHARS_MAX};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use mio::Registry;
 use ticketing_node::dispatcher::{Dispatcher, Memory};
 
-use super::listener::{Accepted, Listener};
-use super::peers::Peers;
-use super::socket::Socket;
+use super::node::peers::Peers;
+use super::os::listener::{Accepted, Listener};
+use super::os::socket::Socket;
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::settings::cluster::ClusterSettings;

@@ -1,31 +1,12 @@
 //! The event loop. In each turn, it reads a bounded share from each connection that has input, runs
 //! the dispatcher once, and writes once to each connection that has output.
 
-mod admin;
-mod arrivals;
-mod console;
+mod clients;
 pub mod core;
-pub(crate) mod disk;
-mod listener;
-mod machine;
-pub mod memory;
-mod network_watch;
-pub mod node_driver;
-mod node_watch;
-pub mod open_node;
-mod pace;
-pub mod peers;
-mod queues;
-pub mod shortage;
-pub mod signals;
-mod snapshot_waiters;
-pub mod socket;
-mod source;
-pub mod system;
-pub mod threads;
-mod updates;
-mod watch;
-mod web;
+mod http;
+pub mod node;
+pub mod os;
+mod reloading;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -35,21 +16,23 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Waker};
 use ticketing_node::dispatcher::{Dispatcher, State, PART_BYTES};
-use ticketing_node::log::Log;
+use ticketing_node::logger::Log;
 use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
-use self::admin::Admin;
+use self::clients::pace::Pace;
+use self::clients::queues::Queues;
 use self::core::{Core, InMemory};
-use self::listener::Listener;
-use self::node_driver::NodeDriver;
-use self::pace::Pace;
-use self::queues::Queues;
-use self::socket::Socket;
-use self::source::Source;
-use self::system::clock_ns;
-use self::watch::{Update, Watcher};
-use self::web::Web;
+use self::http::admin::Admin;
+use self::http::console;
+use self::http::web::Web;
+use self::node::node_driver::NodeDriver;
+use self::os::listener::Listener;
+use self::os::socket::Socket;
+use self::os::source::Source;
+use self::os::system::{self, clock_ns};
+use self::os::{memory, threads};
+use self::reloading::files::{self, Update, Watcher};
 use crate::failure::Failure;
 use crate::settings::tls::{explain, Configs, TlsFiles};
 use crate::settings::values::Address;
@@ -127,9 +110,9 @@ impl<C: Core> Server<C> {
             expiries.append(&mut tls.expiries);
             Ok(Some(tls))
         };
-        let tls = load(watch::TLS, &settings.tls)?.map(|tls| tls.configs);
-        let admin_tls = load(watch::ADMIN_TLS, &settings.admin.tls)?.map(|tls| tls.configs);
-        let peer_tls = settings.cluster.as_ref().map_or(Ok(None), |cluster| load(watch::PEER_TLS, &cluster.tls))?;
+        let tls = load(files::TLS, &settings.tls)?.map(|tls| tls.configs);
+        let admin_tls = load(files::ADMIN_TLS, &settings.admin.tls)?.map(|tls| tls.configs);
+        let peer_tls = settings.cluster.as_ref().map_or(Ok(None), |cluster| load(files::PEER_TLS, &cluster.tls))?;
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), Source::Thread.into())?);
         let mut core = core(waker.clone())?;

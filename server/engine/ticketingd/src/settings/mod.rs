@@ -24,7 +24,7 @@ use std::sync::mpsc::{channel, Receiver, Sender};
 
 use ticketing_node::dispatcher::{Limits, Secret};
 use ticketing_node::formats_gen::IDENTITY_FILE;
-use ticketing_node::log::Level;
+use ticketing_node::logger::Level;
 use ticketing_table::constants_gen::KEEPALIVE_S_CLUSTER;
 
 use self::access::Access;

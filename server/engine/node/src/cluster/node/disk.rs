@@ -6,7 +6,7 @@ use super::{ClusterNode, SNAPSHOT_REJECTED};
 use crate::cluster::log_room::{self, LogRoom};
 use crate::cluster::replica::Checksum;
 use crate::cluster::serving::{DISK_FULL, LOG_GONE};
-use crate::log::{Level, Value};
+use crate::logger::{Level, Value};
 use crate::raft::messages::{Entry, Snapshot};
 use crate::storage::directory::rejoin;
 

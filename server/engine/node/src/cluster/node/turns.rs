@@ -9,7 +9,7 @@ use crate::cluster::entries::{Noop, TURN_WORK_MAX};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::proposals::Proposals;
 use crate::cluster::values::{NodeEffects, Outgoing, Stop};
-use crate::log::{Level, Value};
+use crate::logger::{Level, Value};
 use crate::raft::messages::{Entry, NOOP};
 use crate::storage::directory::rejoin;
 use crate::storage::stop_files::StopFile;

@@ -1,0 +1,274 @@
+//! Formats a server's answers as tables or JSON. In JSON, tokens and ids are strings, because many parsers can't
+//! represent such large numbers exactly.
+
+use ring::digest::{digest, SHA256};
+use ticketing_node::fields::hex;
+use ticketing_node::json::{Object, Raw};
+use ticketing_node::logger::{defused, json_word, readable};
+use ticketing_table::constants_gen::{FINGERPRINT_CONTEXT, HOLDER_LIMIT_SHARED};
+
+use super::text::{align, duration, label, or_dash};
+use crate::admin::messages_gen::{AppliedState, Member, Mode, StatusResponse, Ticket, Waiter};
+use crate::joined;
+
+/// The names of the values of each enumeration, from 1 on.
+const MODES: &[&str] = &["memory", "durable", "cluster"];
+const ROLES: &[&str] = &["alone", "leader", "follower", "candidate", "learner"];
+const KINDS: &[&str] = &["voter", "learner", "vacant"];
+const STATES: &[&str] = &["attached", "held_back", "detached"];
+/// Protocol version 3 hashes this for the fingerprint of a server without a cluster.
+const STANDALONE_CONTEXT: &[u8] = b"ticketing/single/v3";
+
+fn name(names: &[&'static str], value: i32) -> Option<&'static str> {
+    names.get(usize::try_from(value).ok()?.checked_sub(1)?).copied()
+}
+
+fn escape(text: &str) -> String {
+    json_word(text.as_bytes())
+}
+
+fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+fn node_id(id: u64) -> Option<String> {
+    (id != 0).then(|| format!("{id:016x}"))
+}
+
+fn cells(line: &str) -> Vec<String> {
+    line.split(' ').map(String::from).collect()
+}
+
+/// Return the first line of output, which describes the node and how up to date it is.
+pub fn state_line(state: &Option<AppliedState>) -> String {
+    let AppliedState { mode, role, slot, term, index, cluster_time_ms, leader } = state.clone().unwrap_or_default();
+    let (mode, role) = (name(MODES, mode).unwrap_or("?"), name(ROLES, role).unwrap_or("?"));
+    let slot = slot.map_or(String::new(), |slot| format!(", slot {slot}"));
+    let leader = non_empty(escape(&leader)).map_or(String::new(), |leader| format!(", leader {leader}"));
+    format!("{mode}: {role}{slot}, term {term}, index {index}, cluster time {cluster_time_ms}ms{leader}\n")
+}
+
+/// Return an object whose first field is the node's state.
+pub fn with_state(state: &Option<AppliedState>) -> Object {
+    let state = state.clone().unwrap_or_default();
+    let fields = Object::new()
+        .with("mode", name(MODES, state.mode))
+        .with("role", name(ROLES, state.role))
+        .with("slot", state.slot)
+        .with("term", state.term)
+        .with("index", state.index)
+        .with("cluster_time_ms", state.cluster_time_ms)
+        .with("leader", escape(&state.leader));
+    Object::new().with("state", fields)
+}
+
+/// A ticket or a waiter.
+pub trait Listed: Sized {
+    /// The name of the list in JSON.
+    const PLURAL: &str;
+    /// The titles of the columns before `LIMIT` and `KEYS`.
+    const HEAD: &str;
+
+    fn cells(&self) -> Vec<String>;
+    fn keys_and_limit(&self) -> (&[Vec<u8>], u32);
+    fn json_without_limit(&self) -> Object;
+
+    fn json(&self) -> Object {
+        let limit = self.keys_and_limit().1;
+        let is_shared = limit == HOLDER_LIMIT_SHARED.into();
+        self.json_without_limit().with("limit", (!is_shared).then_some(limit.max(1))).with("shared", is_shared)
+    }
+
+    /// Format a table, with a column of limits unless all rows are exclusive.
+    fn table(items: &[Self]) -> String {
+        let has_limits = items.iter().any(|item| item.keys_and_limit().1 > 1);
+        let head = cells(&format!("{}{} KEYS", Self::HEAD, if has_limits { " LIMIT" } else { "" }));
+        let rows = items.iter().map(|item| {
+            let (mut row, (keys, limit)) = (item.cells(), item.keys_and_limit());
+            let limit = if limit == HOLDER_LIMIT_SHARED.into() { "shared".into() } else { limit.to_string() };
+            row.extend(has_limits.then_some(limit));
+            row.push(joined(keys.iter().map(|key| readable(key).replace(',', "\\x2c")), ","));
+            row
+        });
+        align(&Vec::from_iter([head].into_iter().chain(rows)))
+    }
+}
+
+fn keys_json(keys: &[Vec<u8>]) -> Vec<String> {
+    keys.iter().map(|key| json_word(key)).collect()
+}
+
+impl Listed for Ticket {
+    const PLURAL: &str = "tickets";
+    const HEAD: &str = "TOKEN HELD LEFT NAME PEER CLIENT";
+
+    fn cells(&self) -> Vec<String> {
+        let (held, left, peer) = (duration(self.held_ms), duration(self.left_ms), readable(self.peer.as_bytes()));
+        vec![self.token.to_string(), held, left, label(&self.name), or_dash(peer), self.owner.to_string()]
+    }
+
+    fn keys_and_limit(&self) -> (&[Vec<u8>], u32) {
+        (&self.keys, self.limit)
+    }
+
+    fn json_without_limit(&self) -> Object {
+        Object::new()
+            .with("token", self.token.to_string())
+            .with("keys", keys_json(&self.keys))
+            .with("client_id", self.owner.to_string())
+            .with("connected", self.connected)
+            .with_all([("name", escape(&self.name)), ("peer", escape(&self.peer))])
+            .with_all([("held_ms", self.held_ms), ("left_ms", self.left_ms)])
+    }
+}
+
+impl Listed for Waiter {
+    const PLURAL: &str = "waiters";
+    const HEAD: &str = "JOINED STATE WAITED LEFT NAME PEER CLIENT";
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.joined.to_string(),
+            name(STATES, self.state).unwrap_or("?").into(),
+            duration(self.waited_ms),
+            self.left_ms.map_or("no end".into(), duration),
+            label(&self.name),
+            or_dash(readable(self.peer.as_bytes())),
+            self.owner.to_string(),
+        ]
+    }
+
+    fn keys_and_limit(&self) -> (&[Vec<u8>], u32) {
+        (&self.keys, self.limit)
+    }
+
+    fn json_without_limit(&self) -> Object {
+        Object::new()
+            .with("joined", self.joined.to_string())
+            .with("keys", keys_json(&self.keys))
+            .with("client_id", self.owner.to_string())
+            .with("state", name(STATES, self.state))
+            .with_all([("name", escape(&self.name)), ("peer", escape(&self.peer))])
+            .with_all([("waited_ms", Some(self.waited_ms)), ("left_ms", self.left_ms)])
+    }
+}
+
+/// Format a node's status, followed by a table of the cluster's slots.
+pub fn status_table(status: &StatusResponse) -> String {
+    let StatusResponse { tickets, waiters_attached, waiters_held_back, waiters_detached, .. } = status;
+    let mut rows = Vec::new();
+    let mut add = |name: &str, text: String| rows.push(vec![name.into(), text]);
+    if let Some(pause) = &status.grants_paused {
+        let (left, why) = (duration(pause.left_ms), defused(pause.why.as_bytes()));
+        add("grants paused", format!("for another {left}, because {why}"));
+    }
+    if !status.not_ready.is_empty() {
+        add("not ready", defused(status.not_ready.as_bytes()));
+    }
+    add("version", format!("{} ({})", escape(&status.version), escape(&status.engine)));
+    add("up", duration(status.uptime_ms));
+    add("draining", if status.draining { "yes" } else { "no" }.into());
+    match status.shared_tickets {
+        0 => add("tickets", format!("{tickets} of {} keys", status.held_keys)),
+        shared => add("tickets", format!("{tickets}, of which {shared} are shared")),
+    }
+    add("waiters", format!("{waiters_attached} attached, {waiters_held_back} held back, {waiters_detached} detached"));
+    add("longest queue", status.longest_queue.to_string());
+    add("oldest waiter", duration(status.oldest_waiter_age_ms));
+    add("connections", status.connections.to_string());
+    add("grants", status.grants.to_string());
+    add("loop lag", format!("{:.1}ms", status.loop_lag_us as f64 / 1e3));
+    if let Some(id) = node_id(status.node_id) {
+        add("node id", id);
+        add("cluster id", non_empty(hex(&status.cluster_id)).unwrap_or("none yet".into()));
+        add("committed", status.commit_index.to_string());
+        add("checksum", hex(&status.checksum));
+    }
+    if status.table_version > 0 {
+        add("table version", table_version(status));
+    }
+    add("fingerprint", fingerprint(status).unwrap_or("none yet".into()));
+    let members = if status.members.is_empty() { String::new() } else { format!("\n{}", members(&status.members)) };
+    state_line(&status.state) + &align(&rows) + &members
+}
+
+fn table_version(status: &StatusResponse) -> String {
+    let old = status.members.iter().filter(|member| member.blocks_upgrade).map(|member| {
+        let why = if member.table_version.unwrap_or(0) > 0 { "old release" } else { "not connected" };
+        format!("slot {} ({why})", member.slot)
+    });
+    let waits = non_empty(joined(old, ", ")).map(|old| format!("; the upgrade waits for {old}"));
+    format!("{}{}", status.table_version, waits.unwrap_or_default())
+}
+
+/// Return what identifies the server or cluster to clients, or None if the cluster hasn't been created yet.
+fn fingerprint(status: &StatusResponse) -> Option<String> {
+    let hashed = match status.state.as_ref().is_some_and(|state| state.mode == Mode::Cluster as i32) {
+        false => STANDALONE_CONTEXT.into(),
+        true if status.cluster_id.is_empty() => return None,
+        true => [FINGERPRINT_CONTEXT, &status.cluster_id].concat(),
+    };
+    Some(hex(digest(&SHA256, &hashed).as_ref()))
+}
+
+fn members(members: &[Member]) -> String {
+    let rows = members.iter().map(|member| {
+        let row = [
+            Some(member.slot.to_string()),
+            Some(name(KINDS, member.kind).unwrap_or("?").into()),
+            member.is_leader.then(|| "leader".into()),
+            node_id(member.node_id),
+            member.lag_entries.map(|entries| entries.to_string()),
+            member.heard_ms_ago.map(|ms| format!("{} ago", duration(ms))),
+            Some(readable(member.address.as_bytes())),
+        ];
+        row.map(|cell| or_dash(cell.unwrap_or_default())).into()
+    });
+    align(&Vec::from_iter([cells("SLOT KIND ROLE NODE LAG HEARD ADDRESS")].into_iter().chain(rows)))
+}
+
+pub fn status_json(status: &StatusResponse) -> Object {
+    let pause = status.grants_paused.as_ref().map(|pause| {
+        Object::new().with("reason", &pause.reason).with("why", &pause.why).with("left_ms", pause.left_ms)
+    });
+    let waiters = Object::new()
+        .with("attached", status.waiters_attached)
+        .with("held_back", status.waiters_held_back)
+        .with("detached", status.waiters_detached);
+    with_state(&status.state)
+        .with("version", escape(&status.version))
+        .with("engine", escape(&status.engine))
+        .with("uptime_ms", status.uptime_ms)
+        .with("draining", status.draining)
+        .with("not_ready", non_empty(status.not_ready.clone()))
+        .with("grants_paused", pause)
+        .with("tickets", status.tickets)
+        .with("held_keys", status.held_keys)
+        .with("shared_tickets", status.shared_tickets)
+        .with("table_version", status.table_version.max(1))
+        .with("waiters", waiters)
+        .with("longest_queue", status.longest_queue)
+        .with("oldest_waiter_age_ms", status.oldest_waiter_age_ms)
+        .with("connections", status.connections)
+        .with("grants", status.grants)
+        .with("loop_lag_ms", Raw(format!("{:?}", status.loop_lag_us as f64 / 1e3)))
+        .with("node_id", node_id(status.node_id))
+        .with("cluster_id", non_empty(hex(&status.cluster_id)))
+        .with("fingerprint", fingerprint(status))
+        .with("commit_index", status.commit_index)
+        .with("checksum", non_empty(hex(&status.checksum)))
+        .with("members", Vec::from_iter(status.members.iter().map(member_json)))
+}
+
+fn member_json(member: &Member) -> Object {
+    Object::new()
+        .with("slot", member.slot)
+        .with("kind", name(KINDS, member.kind))
+        .with("is_leader", member.is_leader)
+        .with("node_id", node_id(member.node_id))
+        .with("address", escape(&member.address))
+        .with("lag_entries", member.lag_entries)
+        .with("heard_ms_ago", member.heard_ms_ago)
+        .with("table_version", member.table_version.filter(|&version| version > 0))
+        .with("blocks_upgrade", member.blocks_upgrade)
+}

@@ -1,0 +1,152 @@
+//! Shows keys, names, paths and durations, so that nothing in them can deceive a reader or a shell.
+
+use std::ffi::OsStr;
+use std::fmt::Write;
+use std::path::Path;
+
+use ticketing_node::json::Object;
+use ticketing_node::logger::{defused, is_hidden, json_word, readable};
+use unicode_width::UnicodeWidthChar;
+
+use crate::settings::as_written::for_shell;
+
+const DETAILS_CHARS_MAX: usize = 300;
+
+/// Convert a key to bytes. `\xNN` stands for one byte, and everything else for itself.
+pub fn unescape(mut text: &[u8]) -> Vec<u8> {
+    let (mut key, digit) = (Vec::new(), |byte: u8| char::from(byte).to_digit(16));
+    while let [first, rest @ ..] = text {
+        let escaped = match *text {
+            [b'\\', b'x', high, low, ..] => digit(high).zip(digit(low)).map(|(high, low)| (high << 4 | low) as u8),
+            _ => None,
+        };
+        key.push(escaped.unwrap_or(*first));
+        text = if escaped.is_some() { &text[4..] } else { rest };
+    }
+    key
+}
+
+/// Return a word of the user's in quotes, for an error message.
+pub fn quoted(word: impl AsRef<OsStr>) -> String {
+    let text = defused(word.as_ref().as_encoded_bytes());
+    let quote = if text.contains('\'') && !text.contains('"') { '"' } else { '\'' };
+    format!("{quote}{text}{quote}")
+}
+
+/// Quote a path for any POSIX shell, without printing its invisible characters.
+pub fn shell_word(path: &Path) -> String {
+    let mut word = String::new();
+    for letter in for_shell(&std::path::absolute(path).unwrap_or_else(|_| path.into())).chars() {
+        // A command substitution would drop a newline, so that one stays as it is.
+        if letter != '\n' && (is_hidden(letter) || is_invisible(letter)) {
+            let octal = crate::joined(letter.to_string().bytes().map(|byte| format!("\\{byte:03o}")), "");
+            _ = write!(word, "'\"$(printf '{octal}')\"'");
+        } else {
+            word.push(letter);
+        }
+    }
+    word
+}
+
+/// Return another program's text in a form that is short and safe to print.
+pub fn one_line(text: &str) -> String {
+    let shown = defused(text.trim().replace('\n', " ").as_bytes());
+    shown.char_indices().nth(DETAILS_CHARS_MAX).map_or(shown.clone(), |(end, _)| format!("{}…", &shown[..end]))
+}
+
+/// Whether this is a format character (Unicode's category Cf), or another space than the usual one.
+fn is_invisible(letter: char) -> bool {
+    (letter.is_whitespace() && !letter.is_ascii())
+        || matches!(u32::from(letter),
+            0xAD | 0x600..=0x605 | 0x61C | 0x6DD | 0x70F | 0x890 | 0x891 | 0x8E2 | 0x180E | 0x200B..=0x200F
+            | 0x202A..=0x202E | 0x2060..=0x206F | 0xFEFF | 0xFFF9..=0xFFFB | 0x110BD | 0x110CD | 0x13430..=0x1343F
+            | 0x1BCA0..=0x1BCA3 | 0x1D173..=0x1D17A | 0xE0001 | 0xE0020..=0xE007F)
+}
+
+/// Format a client's label so that it can't hide characters or imitate the next column.
+pub fn label(label: &str) -> String {
+    let letters = Vec::from_iter(readable(label.as_bytes()).chars());
+    let is_foreign = |at: usize| letters.get(at).is_some_and(|letter| !letter.is_ascii());
+    let shown = letters.iter().enumerate().map(|(at, &letter)| {
+        let is_deceptive = match letter {
+            ' ' => letters.get(at + 1) == Some(&' '),
+            // Some scripts need a joiner inside a word.
+            '\u{200c}' | '\u{200d}' => !(is_foreign(at.wrapping_sub(1)) && is_foreign(at + 1)),
+            _ => is_invisible(letter),
+        };
+        Some(letter.to_string()).map(|it| if is_deceptive { json_word(it.as_bytes()) } else { it })
+    });
+    or_dash(shown.flatten().collect())
+}
+
+pub fn or_dash(text: String) -> String {
+    if text.is_empty() {
+        "-".into()
+    } else {
+        text
+    }
+}
+
+/// Format a duration with at most two units: `250ms`, `12.3s`, `5m03s`, `2h10m` or `3d04h`.
+pub fn duration(ms: u64) -> String {
+    match ms / 1000 {
+        0 => format!("{ms}ms"),
+        seconds @ ..60 => format!("{seconds}.{}s", ms / 100 % 10),
+        seconds @ ..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
+        seconds @ ..86_400 => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{}d{:02}h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
+/// Return a count with its noun, in the plural if necessary.
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Format a table with aligned columns. All rows have the same length.
+pub fn align(rows: &[Vec<String>]) -> String {
+    let width = |cell: &String| cell.chars().map(|letter| letter.width().unwrap_or(0)).sum::<usize>();
+    let widest = |column| rows.iter().map(|row: &Vec<String>| width(&row[column])).max().unwrap_or(0);
+    let (widths, mut table) = (Vec::from_iter((0..rows[0].len() - 1).map(widest)), String::new());
+    for row in rows {
+        for (cell, room) in row.iter().zip(&widths) {
+            _ = write!(table, "{cell}{:1$}", "", room - width(cell) + 2);
+        }
+        table += &row[widths.len()];
+        table.truncate(table.trim_end().len());
+        table.push('\n');
+    }
+    table
+}
+
+/// Lay an object out like Python's `json.dumps(indent=2)`, with only ASCII.
+pub fn indented(object: &Object) -> String {
+    let (mut out, mut depth, mut is_text, mut letters) = (String::new(), 0, false, object.chars().peekable());
+    let new_line = |out: &mut String, depth: usize| _ = write!(out, "\n{:1$}", "", 2 * depth);
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => out.extend([letter].into_iter().chain(letters.next())),
+            '\x7f'.. => letter.encode_utf16(&mut [0; 2]).iter().for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
+            '{' | '[' | ',' if !is_text => {
+                out.push(letter);
+                if let Some(end) = letters.next_if(|next| "}]".contains(*next)) {
+                    out.push(end);
+                    continue;
+                }
+                letters.next_if_eq(&' ');
+                depth += usize::from(letter != ',');
+                new_line(&mut out, depth);
+            }
+            '}' | ']' if !is_text => {
+                depth -= 1;
+                new_line(&mut out, depth);
+                out.push(letter);
+            }
+            _ => {
+                is_text ^= letter == '"';
+                out.push(letter);
+            }
+        }
+    }
+    out + "\n"
+}

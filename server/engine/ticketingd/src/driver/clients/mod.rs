@@ -1,0 +1,5 @@
+//! Serves clients.
+
+mod arrivals;
+pub mod pace;
+pub mod queues;

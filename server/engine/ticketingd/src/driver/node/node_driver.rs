@@ -1,0 +1,466 @@
+//! Connects a node to its disk and its peers. `ClusterNode` makes all decisions, `Interpreter` says what to
+//! write and send, and `RealMachine` does it.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::mpsc::{channel, Receiver};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mio::{Registry, Waker};
+use ticketing_node::cluster::effects::Interpreter;
+use ticketing_node::cluster::node::ClusterNode;
+use ticketing_node::cluster::serving::Serving;
+use ticketing_node::cluster::status::ClusterStatus;
+use ticketing_node::cluster::values::{Compacted, File};
+use ticketing_node::dispatcher::{Connection, Dispatcher};
+use ticketing_node::explain;
+use ticketing_node::logger::{Level, Log, Value};
+use ticketing_node::raft::messages::{Body, Message};
+use ticketing_node::storage::directory::rejoin;
+use ticketing_node::storage::reader::SnapshotError;
+
+use super::disk;
+use super::disk::space::Space;
+use super::disk::writer::{self, Writer};
+use super::node_health::{is_restore_pause, NodeWatch};
+use super::open_node::{failure, lock, open_node, OpenedNode};
+use super::peers::{Peers, Plumbing, Unreadable};
+use super::real_io::{Event, Inbox, RealMachine};
+use super::snapshot_waiters::SnapshotWaiters;
+use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
+use crate::driver::core::Core;
+use crate::driver::os::listener::{Accepted, Listener};
+use crate::driver::os::memory;
+use crate::driver::os::socket::Socket;
+use crate::driver::os::system::clock_ns;
+use crate::failure::{Failure, EXIT_DATA_DIR, EXIT_DISK};
+use crate::settings::cluster::ClusterSettings;
+use crate::settings::tls::Configs;
+use crate::settings::Settings;
+
+/// A leader's snapshot of up to this size is decoded on the event loop.
+const DECODE_AT_ONCE_BYTES: usize = 256 << 10;
+/// How long a node waits for pending writes when it stops.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub struct NodeDriver {
+    node: ClusterNode<Socket>,
+    counts: NodeCounts,
+    is_new: bool,
+    interpreter: Interpreter,
+    machine: RealMachine,
+    events: Receiver<Event>,
+    watch: NodeWatch,
+    space: Arc<Space>,
+    snapshot_waiters: SnapshotWaiters,
+    /// The last leader that this node has known of, and its term.
+    last_leader: (u64, u64),
+    /// The senders of the snapshots that are being decoded.
+    decoding: Vec<u64>,
+    /// Whether the node is about to stop.
+    is_leaving: bool,
+    /// Whether the log from before the start has been applied.
+    has_replayed: bool,
+}
+
+impl NodeDriver {
+    /// Open the data directory. `waker` is woken whenever another thread has a result.
+    pub fn open(settings: &Settings, path: &Path, log: Log, waker: Arc<Waker>) -> Result<Self, Failure> {
+        // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
+        #[cfg(unix)]
+        signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
+        let disk::Locked { directory, is_gone, space } = lock(path).map_err(|error| failure(path, error))?;
+        let watch = NodeWatch::new(directory.label().into());
+        let OpenedNode { store, mut node, is_new } =
+            open_node(settings, directory, log).map_err(|error| failure(path, error))?;
+        for note in &store.notes {
+            node.serving.log.always(Level::Warning, "data_dir", note, watch.path_field());
+        }
+        if is_new {
+            watch.log_new_directory(&mut node);
+        }
+        let wal_bytes = store.reader().wal_bytes().map_err(|error| failure(path, error.into()))?;
+        let counts = NodeCounts::new(wal_bytes, space.left());
+        let (sender, events) = channel();
+        let (reader, inbox) = (store.reader().clone(), Inbox(sender, waker));
+        let writer = Writer::start(store, is_gone, space.clone(), {
+            let inbox = inbox.clone();
+            move |event| inbox.put(Event::Writer(event))
+        })?;
+        Ok(NodeDriver {
+            node,
+            counts,
+            is_new,
+            interpreter: Interpreter::default(),
+            machine: RealMachine::new(writer, reader, inbox)?,
+            events,
+            watch,
+            space,
+            snapshot_waiters: SnapshotWaiters::default(),
+            last_leader: (0, 0),
+            decoding: Vec::new(),
+            is_leaving: false,
+            has_replayed: false,
+        })
+    }
+
+    fn peers(&self) -> Option<&Peers> {
+        self.machine.peers.as_ref()
+    }
+
+    fn fail(&mut self, code: u8, reason: &str) -> Failure {
+        self.node.serving.log.always(Level::Error, if code == EXIT_DISK { "disk" } else { "stop" }, reason, Vec::new());
+        Failure::Logged(code)
+    }
+
+    fn on_writer_event(&mut self, event: writer::Event, now: u64) -> Result<(), Failure> {
+        match event {
+            writer::Event::Synced(number, took) => {
+                self.counts.fsyncs.add(took.as_nanos() as u64);
+                self.watch.synced(&mut self.node, took.as_nanos() as u64, now);
+                self.interpreter.synced(number, &mut self.machine);
+                self.node.synced(number, now);
+            }
+            writer::Event::Full(shortage) => {
+                let cause = self.watch.full(&mut self.node, shortage.as_deref(), now);
+                self.node.disk_full(shortage.is_some(), &cause, now);
+            }
+            writer::Event::SnapshotWritten(snapshot, written) => {
+                self.interpreter.snapshot_written(&mut self.node, &snapshot, written.is_ok(), now);
+                self.on_snapshot_written(snapshot.index, written, now);
+            }
+            writer::Event::Measured(bytes, room) => {
+                (self.counts.wal_bytes, self.counts.disk_room_bytes) = (bytes, room)
+            }
+            writer::Event::LogGone if self.peers().is_some() => {
+                return Err(
+                    self.fail(EXIT_DATA_DIR, &format!("{} was deleted or moved. {}", self.watch.path, rejoin()))
+                );
+            }
+            writer::Event::LogGone => {
+                // If this server exited, its supervisor would start it again without its tickets.
+                self.node.log_gone(now);
+                self.watch.log_gone(&self.node, now);
+            }
+            writer::Event::Failed(error) => {
+                return Err(self.fail(EXIT_DISK, &format!("{} can't be written: {}", self.watch.path, explain(&error))));
+            }
+        }
+        Ok(())
+    }
+
+    fn on_snapshot_written(&mut self, index: u64, written: io::Result<usize>, now: u64) {
+        let begun_ns = self.machine.snapshot_begun_ns.take().unwrap_or(now);
+        match written {
+            Ok(size) => {
+                self.counts.snapshots.add(now.saturating_sub(begun_ns));
+                let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(size))];
+                self.node.serving.log.limited(now, Level::Info, "snapshot", "", fields);
+                memory::trim();
+            }
+            Err(error) => {
+                let text = format!("the snapshot can't be stored in {}: {}", self.watch.path, explain(&error));
+                self.log_snapshot_failure(Level::Error, index, &text, now);
+            }
+        }
+    }
+
+    fn log_snapshot_failure(&mut self, level: Level, index: u64, text: &str, now: u64) {
+        self.node.serving.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
+    }
+
+    fn on_event(&mut self, event: Event, now: u64) -> Result<(), Failure> {
+        match event {
+            Event::Writer(event) => return self.on_writer_event(event, now),
+            Event::EntriesDelayed(error) => self.watch.replay_waits(&mut self.node, &error, now),
+            Event::EntriesRead(first, result) => {
+                self.watch.replay_shortage = None;
+                self.node.entries_read(first, result);
+            }
+            Event::SnapshotMade(index, made) => _ = self.node.snapshot_made(index, Some(made)),
+            Event::SnapshotFailed(index, reason) => {
+                if !self.node.snapshot_made(index, None) {
+                    return Ok(());
+                }
+                self.log_snapshot_failure(Level::Warning, index, &reason, now);
+                self.machine.snapshot_begun_ns = None;
+                if !self.node.is_making_snapshot() {
+                    self.snapshot_waiters.fail(&format!("no snapshot was made: {reason}"));
+                }
+            }
+            Event::SnapshotRead(index, result, offer) => {
+                let file = self.on_snapshot_read(index, result, now);
+                offer.into_iter().for_each(|offer| self.send_snapshot(&offer, file.clone()));
+            }
+            Event::SnapshotDecoded(message, file, read) => {
+                self.decoding.retain(|&sender| sender != message.sender);
+                self.node.step_read_snapshot(&message, file, Some(*read), now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Return the file of a stored snapshot if it could be read, and give it to those who wait for it.
+    fn on_snapshot_read(
+        &mut self,
+        index: u64,
+        result: Result<Option<Vec<u8>>, SnapshotError>,
+        now: u64,
+    ) -> Option<File> {
+        match result {
+            // Without a file, the snapshot that has replaced this one was delivered.
+            Ok(file) => return file.map(File::from).inspect(|file| self.snapshot_waiters.deliver(index, file)),
+            Err(SnapshotError::Bad(problem)) => self.node.snapshot_damaged(index, &problem),
+            Err(SnapshotError::Io(error)) => {
+                let text = format!("the snapshot in {} can't be read: {}", self.watch.path, explain(&error));
+                self.log_snapshot_failure(Level::Error, index, &text, now);
+                self.snapshot_waiters.fail(&text);
+                self.watch.not_sent(&text, now);
+            }
+        }
+        None
+    }
+
+    fn send_snapshot(&mut self, offer: &Message, file: Option<File>) {
+        match (&mut self.machine.peers, file) {
+            (Some(peers), Some(file)) => peers.send_snapshot(offer, file),
+            // The peer gets the latest snapshot when it has connected again.
+            (Some(peers), None) => peers.disconnect(offer.to, "the snapshot that it needs isn't available"),
+            (None, _) => {}
+        }
+    }
+
+    /// Do what the peers' connections need after a turn. Return when the next turn is due.
+    fn serve_peers(&mut self, now: u64) -> Result<u64, Failure> {
+        while let Some(message) = self.machine.offers.pop() {
+            let Body::InstallSnapshot(offer) = &message.body else { continue };
+            match self.interpreter.file_of(&offer.snapshot) {
+                None => self.machine.read_snapshot(offer.snapshot.index, Some(message)),
+                file => self.send_snapshot(&message, file),
+            }
+        }
+        let Some(peers) = &mut self.machine.peers else { return Ok(u64::MAX) };
+        let due_ns = peers.after_turn(&mut self.node, now);
+        // Entries before the base were deleted on purpose.
+        let is_needed = |unreadable: &Unreadable| unreadable.0 > self.node.raft().log.base_index();
+        let Some(Unreadable(first, error)) = peers.unreadable.take().filter(is_needed) else { return Ok(due_ns) };
+        let problem = format!("the log in {} can't be read: {}", self.watch.path, explain(&error));
+        if error.kind() == ErrorKind::InvalidData {
+            // The node couldn't start from this log again.
+            return Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())));
+        } else if writer::is_temporary(&error) || first > self.node.replica().index {
+            // A snapshot can replace only applied entries, and a restarted leader may have applied none yet.
+            self.node.serving.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
+            self.watch.not_sent(&problem, now);
+        } else {
+            self.node.log_unreadable(first, &problem);
+        }
+        Ok(now)
+    }
+
+    /// Count leader changes. Warn if this node is the new leader, but can't grant tickets yet.
+    fn see_leader(&mut self, now: u64) {
+        let raft = self.node.raft();
+        let Some(leader) = raft.is_leader().then_some(raft.node_id).or(raft.leader) else { return };
+        if std::mem::replace(&mut self.last_leader, (leader, raft.term)) != self.last_leader {
+            self.counts.leader_changes += 1;
+            if raft.is_leader() {
+                self.watch.log_pause(&mut self.node, now);
+            }
+        }
+    }
+
+    /// Note what the last turn has changed. Return whether another one must follow at once.
+    fn after_turn(&mut self, now: u64) -> bool {
+        self.watch.check(&mut self.node, self.machine.peers.as_ref(), now);
+        self.see_leader(now);
+        self.space.reserve(self.node.reserved_bytes());
+        if !self.has_replayed && self.last_leader.1 > 0 && self.node.replica().term == self.last_leader.1 {
+            self.has_replayed = true;
+            memory::trim();
+        }
+        if let Some((index, file)) = self.machine.installed.take().filter(|&(index, _)| index > 1) {
+            let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(file.len()))];
+            self.node.serving.log.limited(now, Level::Info, "snapshot_installed", "", fields);
+            // This has cancelled any snapshot that the node was making.
+            self.snapshot_waiters.deliver(index, &file);
+            self.machine.snapshot_begun_ns = None;
+        }
+        if self.node.is_making_snapshot() {
+            self.machine.snapshot_begun_ns.get_or_insert(now);
+        }
+        let Some(Compacted { snapshot, file, .. }) = self.machine.compacted.take() else { return false };
+        self.snapshot_waiters.deliver(snapshot.index, &file);
+        if !self.snapshot_waiters.is_empty() {
+            // These callers asked after this snapshot was begun.
+            self.node.request_snapshot();
+        }
+        !self.snapshot_waiters.is_empty()
+    }
+}
+
+impl Backend for NodeDriver {
+    type Socket = Socket;
+    type Mode = Serving;
+
+    fn view(&self) -> &Dispatcher<Socket, Serving> {
+        &self.node.serving
+    }
+
+    fn dispatcher(&mut self) -> &mut Dispatcher<Socket, Serving> {
+        &mut self.node.serving
+    }
+
+    fn report(&self, now: u64) -> Option<NodeReport<'_>> {
+        let (node, peers, status) = (&self.node, self.peers(), ClusterStatus::of(&self.node));
+        Some(NodeReport {
+            is_in_cluster: !node.settings.is_durable_alone,
+            counts: &self.counts,
+            redirects: &node.serving.mode.redirects,
+            log_room_bytes: node.log_room().left().min(self.counts.disk_room_bytes as u64),
+            slow_sync_ns: self.watch.slow_sync_ns(node, now),
+            round_trips_ns: peers.map_or(Vec::new(), Peers::round_trips_ns),
+            leader_console: peers.zip(status.leader_slot).map_or(&[], |(peers, slot)| peers.console_address(slot)),
+            status,
+        })
+    }
+
+    fn not_ready(&self, now: u64) -> Option<String> {
+        self.is_stopping().then(|| "draining".into()).or_else(|| self.watch.not_ready(&self.node, self.peers(), now))
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_leaving || self.view().is_draining
+    }
+
+    fn pause(&self, now: u64) -> Pause {
+        Pause::of(self.view(), is_restore_pause(&self.node), now)
+    }
+
+    fn knows_clients(&self) -> bool {
+        self.node.raft().is_leader()
+    }
+
+    fn connection_of(&self, client: u64) -> Option<&Connection<Socket>> {
+        self.view().connection_of(client).filter(|it| it.is_served_by_node())
+    }
+
+    fn log_indexes(&self) -> LogIndexes {
+        let raft = self.node.raft();
+        LogIndexes { snapshot: raft.snapshot_index(), applied: self.node.replica().index, last: raft.log.last_index() }
+    }
+
+    fn transfer(&mut self, slot: Option<u8>, now: u64) -> bool {
+        self.node.transfer(slot, now)
+    }
+
+    fn has_been_current(&self) -> bool {
+        self.node.has_been_current()
+    }
+
+    fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {
+        let raft = self.node.raft();
+        let waiter = self.snapshot_waiters.add(raft.applied);
+        match raft.snapshot.as_ref().filter(|snapshot| snapshot.index >= raft.applied) {
+            Some(snapshot) => match self.interpreter.file_of(snapshot) {
+                Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
+                None => self.machine.read_snapshot(snapshot.index, None),
+            },
+            None => self.node.request_snapshot(),
+        }
+        Some(waiter)
+    }
+}
+
+impl Core for NodeDriver {
+    const QUEUES_REQUESTS: bool = true;
+
+    fn has_new_directory(&self) -> bool {
+        self.is_new
+    }
+
+    fn is_replaying(&self) -> bool {
+        !self.has_replayed && self.peers().is_none()
+    }
+
+    fn start_peers(
+        &mut self,
+        cluster: &ClusterSettings,
+        listeners: Vec<Listener>,
+        registry: Registry,
+    ) -> io::Result<()> {
+        let RealMachine { inbox, reader, reading, .. } = &self.machine;
+        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
+        self.machine.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
+        Ok(())
+    }
+
+    fn peers_mut(&mut self) -> Option<&mut Peers> {
+        self.machine.peers.as_mut()
+    }
+
+    fn read_peers(&mut self, buffer: &mut [u8]) {
+        let Some(peers) = &mut self.machine.peers else { return };
+        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
+        peers.read(&mut self.node, buffer);
+        for (message, file) in std::mem::take(&mut peers.snapshots) {
+            if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
+                self.decoding.push(message.sender);
+                self.machine.decode_snapshot(message, file);
+            } else {
+                self.node.step_snapshot(&message, file, clock_ns());
+            }
+        }
+    }
+
+    fn relay(&mut self, client: Accepted, now: u64) -> Option<Accepted> {
+        match &mut self.machine.peers {
+            Some(peers) => peers.relay(&mut self.node, client, now),
+            None => Some(client),
+        }
+    }
+
+    fn serve_relays(&mut self, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
+        self.machine.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
+    }
+
+    fn begin_hand_over(&mut self) -> bool {
+        self.is_leaving = true;
+        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
+    }
+
+    fn has_handed_over(&self) -> bool {
+        let raft = self.node.raft();
+        !raft.is_leader() && raft.named_leader(raft.now_ns).is_some()
+    }
+
+    fn close(&mut self) {
+        if let Some(peers) = self.machine.peers.take() {
+            peers.stop(&mut self.node);
+        }
+        if !self.machine.writer.close(CLOSE_TIMEOUT) {
+            let text = format!("{}: a write has hung for {} s", self.watch.path, CLOSE_TIMEOUT.as_secs());
+            self.node.serving.log.always(Level::Error, "disk", &text, Vec::new());
+        }
+    }
+
+    fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
+        self.node.feed(handle, data, now);
+    }
+
+    fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {
+        while let Ok(event) = self.events.try_recv() {
+            self.on_event(event, now)?;
+        }
+        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.machine, now);
+        if let Some(reason) = self.machine.ended.take() {
+            return Err(self.fail(EXIT_DATA_DIR, &reason));
+        }
+        if self.node.serving.limits.buffered_bytes.is_some() {
+            self.node.serving.mode.check_held_keys();
+        }
+        let due_ns = due_ns.min(self.serve_peers(now)?);
+        Ok(if self.after_turn(now) { now } else { due_ns })
+    }
+}

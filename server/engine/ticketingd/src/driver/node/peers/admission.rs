@@ -1,0 +1,167 @@
+//! Decides which authenticated connections become a pair, and refuses peers that don't fit.
+
+use ticketing_node::formats_gen::{ANY_SLOT, CHANNEL_CONTROL, CHANNEL_RELAY, COPIED_TERM};
+use ticketing_node::logger::Value;
+use ticketing_node::peers::frames;
+use ticketing_node::peers::hello::{Card, PeerRefused, OTHER_CLUSTER};
+use ticketing_node::raft::messages::{Body, Message};
+
+use super::channel::{Channel, Trouble, HANDSHAKE_NS};
+use super::outbox::Outbox;
+use super::pair::{Pair, BULK, CONTROL};
+use super::{card, event, Node, Peers, BEAT_NS};
+
+/// A process counts as running if it was heard within this many beats.
+const LIVE_BEATS: u32 = 3;
+pub const DIAL_AGAIN: &str = "an earlier process of the peer was still connected";
+const CONNECTED_AGAIN: &str = "the peer connected again";
+
+/// Close a connection that can't go on, and log why.
+pub fn give_up(node: &mut Node, channel: &mut Channel, trouble: Trouble, now: u64) {
+    match trouble {
+        Trouble::Bad(bad) => {
+            event(node, "peer_bad_frame", &channel.address, &bad.0, None, now);
+            channel.close(&bad.0);
+        }
+        Trouble::Refused(refused) => {
+            channel.was_refused = true;
+            channel.write(|out| out.extend(&refused.last_bytes));
+            channel.close(&refused.text);
+            log_refusal(node, &channel.address, &refused, channel.handshake.peer.as_ref(), now);
+        }
+    }
+}
+
+fn log_refusal(node: &mut Node, address: &str, refused: &PeerRefused, peer: Option<&Card>, now: u64) {
+    event(node, "peer_refused", address, &refused.text, Some(("reason", Value::text(refused.reason))), now);
+    if let (OTHER_CLUSTER, Some(peer)) = (refused.reason, peer) {
+        node.met_other_cluster(&peer.hello);
+    }
+}
+
+fn two_processes(card: &Card) -> String {
+    let (node_id, slot) = (card.hello.node_id, card.hello.slot);
+    format!("node {node_id:016x} of slot {slot} runs in two processes, because its directory was copied")
+}
+
+impl Peers {
+    /// Handle a newly authenticated connection. It is paired up once the peer's other one is authenticated too.
+    pub(super) fn authenticated(&mut self, node: &mut Node, place: usize, now: u64) {
+        let channel = &self.loose[place];
+        if channel.handshake.opening.channel == CHANNEL_RELAY {
+            // A relay is neither half of a pair nor evidence of a copy.
+            return self.adopt(node, place);
+        }
+        let (said, opening, address) = (channel.card().clone(), channel.handshake.opening, channel.address.clone());
+        if self.answered(node, &said, &address, channel.opened_ns, now) {
+            return;
+        }
+        let slot = said.hello.slot;
+        let is_live = |old: &Pair| old.ended().is_none() && old.channels[CONTROL].silent_beats < LIVE_BEATS;
+        if self.pairs.get(&slot).is_some_and(|old| is_live(old) && old.card.run != said.run) {
+            return self.turn_away(node, place, now);
+        }
+        let is_other = |it: &Channel| {
+            let key = |card: &Card, pair| (card.hello.slot, card.run, pair);
+            it.is_half && it.ended.is_none() && key(it.card(), it.handshake.opening.pair) == key(&said, opening.pair)
+        };
+        let other = self.loose.iter().position(is_other);
+        let Some(other) = other.filter(|&other| self.loose[other].handshake.opening.channel != opening.channel) else {
+            other.into_iter().for_each(|other| self.loose[other].close(CONNECTED_AGAIN));
+            let channel = &mut self.loose[place];
+            channel.is_half = true;
+            channel.deadline = (now + HANDSHAKE_NS, "the other connection of the pair is missing".into());
+            return;
+        };
+        let mut channels = [place.max(other), place.min(other)].map(|place| self.loose.remove(place));
+        channels.sort_by_key(|channel| channel.handshake.opening.channel != CHANNEL_CONTROL);
+        if let Some(mut old) = self.pairs.remove(&slot) {
+            old.end(CONNECTED_AGAIN);
+            self.pair_ended(node, old, now);
+        }
+        let outbox = Outbox::new(self.reader.clone(), self.reading.clone(), self.waker.clone());
+        self.admit(node, Pair::new(channels, outbox), now);
+    }
+
+    fn admit(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
+        let (slot, own) = (pair.card.hello.slot, card(node, self.run, ANY_SLOT));
+        if check_identity(node, &own, &mut pair, now) {
+            self.dialers.iter_mut().filter(|dialer| dialer.slot == slot).for_each(|dialer| dialer.reached());
+            event(node, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
+            self.warn_of_version_3(node, &pair, now);
+            let presented = &pair.channels[CONTROL].handshake.own.hello;
+            if (&presented.cluster_id, presented.is_empty) != (&own.hello.cluster_id, own.hello.is_empty) {
+                // This node's identity has changed during the handshake.
+                pair.send_identity(&own.hello);
+            }
+            node.peer_up(&pair.card.hello, now);
+        }
+        self.pairs.insert(slot, pair);
+        for end in [CONTROL, BULK] {
+            self.take_news(node, slot, end, now);
+        }
+    }
+
+    fn warn_of_version_3(&mut self, node: &mut Node, pair: &Pair, now: u64) {
+        let (slot, run) = (pair.card.hello.slot, pair.card.run);
+        let fact = match pair.card.serves_version_3 {
+            Some(false) => return,
+            _ if self.warned_runs.insert(slot, run) == Some(run) => return,
+            Some(true) => "has --listen-v3",
+            None => "has a release that doesn't say whether it has --listen-v3",
+        };
+        let text = format!(
+            "the node in slot {slot} {fact}. ticketingd has no protocol version 3, so such clients get no lock while \
+             it leads; if you have any, run ticketing-server on all nodes"
+        );
+        event(node, "version_3_peer", pair.address(), &text, Some(("slot", Value::plain(slot))), now);
+    }
+
+    /// Handle a connection for a slot in which another process has just been heard.
+    fn turn_away(&mut self, node: &mut Node, place: usize, now: u64) {
+        let to_majority_ns = self.to_majority_ns(self.slot);
+        let channel = &mut self.loose[place];
+        let (said, slot) = (channel.card(), channel.card().hello.slot);
+        let Some(old) = self.pairs.get_mut(&slot) else { return };
+        let text = if old.card.hello.node_id != said.hello.node_id {
+            format!("another node of slot {slot} is already connected")
+        } else if old.card.hello.extras.is_none() {
+            format!("{}; stop both, and replace the node", two_processes(said))
+        } else {
+            // This is a restart, unless the earlier process still answers.
+            old.measure(to_majority_ns);
+            return channel.deadline = (now + u64::from(LIVE_BEATS) * BEAT_NS, DIAL_AGAIN.into());
+        };
+        give_up(node, channel, Trouble::Refused(PeerRefused::told("double", text)), now);
+    }
+
+    /// Record a peer's answer to a handshake or an echo. Return true if the peer is a copy. Nobody can tell the
+    /// original from the copy, so all its processes are then told to stop.
+    pub(super) fn answered(&mut self, node: &mut Node, said: &Card, address: &str, asked_ns: u64, now: u64) -> bool {
+        if !self.copies.answered(said, asked_ns, now) {
+            return false;
+        }
+        let text = format!("{}; both are told to stop, so replace the node", two_processes(said));
+        event(node, "peer_refused", address, &text, Some(("reason", Value::text("double"))), now);
+        let to = said.hello.node_id;
+        let order = Message { sender: node.settings.node_id, to, term: COPIED_TERM, body: Body::Reverted };
+        for waiting in self.loose.iter_mut().filter(|channel| channel.is_waiting(to)) {
+            // The peer reads the order only once both of its connections are open.
+            waiting.write(|out| frames::encode(out, &order));
+            (waiting.was_refused, waiting.deadline) = (true, (now + HANDSHAKE_NS, text.clone()));
+        }
+        if let Some(pair) = self.pair_of(to) {
+            pair.channels[CONTROL].write(|out| frames::encode(out, &order));
+            pair.end(&text);
+        }
+        true
+    }
+}
+
+/// End a pair if its peer now belongs to another cluster, or has become too old. Return whether it goes on.
+pub fn check_identity(node: &mut Node, own: &Card, pair: &mut Pair, now: u64) -> bool {
+    let Some(refused) = own.refusal(&pair.card) else { return true };
+    log_refusal(node, pair.address(), &refused, Some(&pair.card), now);
+    pair.end(&refused.text);
+    false
+}

@@ -1,0 +1,217 @@
+//! One connection to a peer, and its handshake.
+
+use ticketing_node::formats_gen::{CHANNEL_RELAY, FRAME_BYTES_MAX, FRAME_PING, FRAME_REFUSED};
+use ticketing_node::peers::frames::{self, BadFrame, Frame, FrameReader};
+use ticketing_node::peers::handshake::Handshake;
+use ticketing_node::peers::hello::{wrong_protocol, Card, PeerRefused};
+use ticketing_node::SECOND;
+
+use crate::driver::os::socket::Socket;
+use crate::settings::tls::explain_peer;
+
+pub const HANDSHAKE_NS: u64 = 3 * SECOND;
+/// A connection is closed if the peer has been silent for this many beats. Unlike elapsed time, beats don't
+/// make a process that was suspended disconnect healthy peers.
+const SILENT_BEATS_MAX: u32 = 8;
+const EARLY_FRAMES_MAX: usize = 1024;
+/// An idle connection gives back an output buffer that is larger than this.
+const KEPT_BYTES: usize = 128 << 10;
+const TLS_FAILED: &str = "the TLS handshake failed; both nodes need --peer-tls-*, with the same authority";
+
+/// Why a connection can't go on.
+pub enum Trouble {
+    Bad(BadFrame),
+    Refused(PeerRefused),
+}
+
+impl From<BadFrame> for Trouble {
+    fn from(bad: BadFrame) -> Self {
+        Trouble::Bad(bad)
+    }
+}
+
+pub struct Channel {
+    /// The number in its events.
+    pub number: u32,
+    pub socket: Socket,
+    pub handshake: Handshake,
+    pub reader: FrameReader,
+    /// The frames that arrived before both connections to the peer were ready.
+    pub early: Vec<(u8, Vec<u8>)>,
+    /// The peer's address, for the log.
+    pub address: String,
+    pub opened_ns: u64,
+    /// When the connection is closed unless it has become part of a pair, and why.
+    pub deadline: (u64, String),
+    /// Whether it is admitted, and only waits for the other connection of its pair.
+    pub is_half: bool,
+    pub was_refused: bool,
+    /// Why TLS has failed.
+    pub tls_failure: Option<String>,
+    /// Why the connection is over. Its owner then drops it.
+    pub ended: Option<String>,
+    pub silent_beats: u32,
+    pub is_full: bool,
+    output: Vec<u8>,
+    /// How much of `output` has been sent.
+    sent: usize,
+    has_sent: bool,
+    has_heard: bool,
+}
+
+impl Channel {
+    pub fn new(number: u32, socket: Socket, handshake: Handshake, address: String, now: u64) -> Self {
+        Channel {
+            number,
+            socket,
+            output: handshake.begin(),
+            handshake,
+            reader: FrameReader::default(),
+            early: Vec::new(),
+            address,
+            opened_ns: now,
+            deadline: (now + HANDSHAKE_NS, "the handshake took too long".into()),
+            is_half: false,
+            was_refused: false,
+            tls_failure: None,
+            ended: None,
+            silent_beats: 0,
+            is_full: false,
+            sent: 0,
+            has_sent: true,
+            has_heard: false,
+        }
+    }
+
+    /// The peer's identity. The handshake must be complete.
+    pub fn card(&self) -> &Card {
+        self.handshake.peer.as_ref().expect("a peer that is authenticated")
+    }
+
+    /// Whether the handshake has neither succeeded nor failed.
+    pub fn is_in_handshake(&self) -> bool {
+        self.handshake.peer.is_none() && !self.was_refused
+    }
+
+    /// Whether this is an authenticated connection of this node that is neither admitted nor refused.
+    pub fn is_waiting(&self, node_id: u64) -> bool {
+        let is_of_node = self.handshake.peer.as_ref().is_some_and(|card| card.hello.node_id == node_id);
+        is_of_node && !self.was_refused && !self.is_half
+    }
+
+    pub fn has_input(&self) -> bool {
+        self.ended.is_none() && self.socket.may_have_input()
+    }
+
+    pub fn close(&mut self, reason: &str) {
+        self.ended.get_or_insert_with(|| reason.into());
+    }
+
+    /// Close the connection, because its deadline has passed.
+    pub fn time_out(&mut self) {
+        if self.socket.is_securing() {
+            self.tls_failure = Some(if self.handshake.is_dialer() { "no answer" } else { TLS_FAILED }.into());
+        }
+        self.ended.get_or_insert(std::mem::take(&mut self.deadline.1));
+    }
+
+    /// Read once into the reader, through `buffer`.
+    pub fn read(&mut self, buffer: &mut [u8]) -> Result<(), Trouble> {
+        let was_securing = self.socket.is_securing();
+        let bytes = self.socket.read(buffer).unwrap_or_else(|error| {
+            self.close(&explain_peer(&error));
+            self.tls_failure.clone_from(&self.ended);
+            0
+        });
+        if self.socket.wants_write() || was_securing {
+            self.flush();
+        }
+        if bytes == 0 {
+            return Ok(());
+        }
+        self.silent_beats = 0;
+        self.reader.feed(&buffer[..bytes]);
+        match wrong_protocol(&buffer[..bytes]).filter(|_| !self.has_heard) {
+            Some(what) => return Err(Trouble::Refused(PeerRefused::no_peer(what))),
+            None => self.has_heard = true,
+        }
+        Ok(())
+    }
+
+    /// Close the connection if the peer has. The frames that it sent before must have been handled.
+    pub fn see_end(&mut self) {
+        if self.socket.has_ended && self.ended.is_none() {
+            self.tls_failure = self.socket.is_securing().then(|| TLS_FAILED.into());
+            self.ended = Some(self.socket.failure().unwrap_or_else(|| "the peer closed it".into()));
+        }
+    }
+
+    /// Handle the frames of a connection that isn't part of a pair. Return whether they have authenticated it.
+    pub fn greet(&mut self) -> Result<bool, Trouble> {
+        let was_authenticated = self.handshake.peer.is_some();
+        // After its handshake, a relay carries no frames.
+        while self.handshake.peer.is_none() || self.handshake.opening.channel != CHANNEL_RELAY {
+            let Some(frame @ Frame { kind, body }) = self.reader.next_frame()? else { break };
+            if self.handshake.peer.is_none() {
+                self.output.extend(self.handshake.receive(frame).map_err(Trouble::Refused)?);
+                if self.handshake.peer.is_some() {
+                    self.reader.bytes_max = FRAME_BYTES_MAX;
+                }
+            } else if kind == FRAME_REFUSED {
+                return Err(Trouble::Refused(PeerRefused::by_peer(body)));
+            } else if self.early.len() < EARLY_FRAMES_MAX {
+                self.early.push((kind, body.into()));
+            } else {
+                return Err(BadFrame("too much data before the second connection was ready".into()).into());
+            }
+        }
+        self.flush();
+        Ok(!was_authenticated && self.handshake.peer.is_some())
+    }
+
+    pub fn unsent_bytes(&self) -> usize {
+        self.output.len() - self.sent
+    }
+
+    /// Send the frames that `add` adds to the output, as far as the socket has room.
+    pub fn write<T>(&mut self, add: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        let result = self.queue(add);
+        self.send_queued();
+        result
+    }
+
+    /// Like `write`, but the frames wait for `send_queued`.
+    pub fn queue<T>(&mut self, add: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        let before = self.output.len();
+        let result = add(&mut self.output);
+        self.has_sent |= self.output.len() > before;
+        result
+    }
+
+    pub fn send_queued(&mut self) {
+        if !self.is_full && self.unsent_bytes() > 0 {
+            self.flush();
+        }
+    }
+
+    pub fn flush(&mut self) {
+        let data = if self.socket.is_securing() { &[] } else { &self.output[self.sent..] };
+        let (bytes, is_full) = self.socket.write(data);
+        (self.sent, self.is_full) = (self.sent + bytes, is_full);
+        if 2 * self.sent >= self.output.len() {
+            self.output.drain(..std::mem::take(&mut self.sent));
+            self.output.shrink_to(KEPT_BYTES.max(2 * self.output.len()));
+        }
+    }
+
+    /// Send a ping if nothing has been sent since the last beat, or close a connection that has been silent.
+    pub fn beat(&mut self) {
+        self.silent_beats += 1;
+        if self.silent_beats > SILENT_BEATS_MAX {
+            self.close("the peer was silent for too long");
+        } else if !self.has_sent {
+            self.write(|out| frames::put(out, FRAME_PING, &[]));
+        }
+        self.has_sent = false;
+    }
+}

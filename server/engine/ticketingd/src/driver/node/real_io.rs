@@ -1,0 +1,186 @@
+//! Carries out a node's effects. Whatever may block runs on another thread, which reports to the next turn.
+
+use std::io;
+use std::sync::mpsc::Sender;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mio::Waker;
+use ticketing_node::cluster::effects::Machine;
+use ticketing_node::cluster::node::ReadSnapshot;
+use ticketing_node::cluster::replica::Checksum;
+use ticketing_node::cluster::snapshot_file::{self, PIECE_BYTES};
+use ticketing_node::cluster::values::{Compacted, File, Outgoing};
+use ticketing_node::explain;
+use ticketing_node::raft::messages::{Body, Entry, Message};
+use ticketing_node::raft::saves::Save;
+use ticketing_node::raft::succession::Succession;
+use ticketing_node::storage::reader::{Reader, SnapshotError};
+use ticketing_node::storage::stop_files::StopFile;
+
+use super::disk::writer::{self, Job, Writer};
+use super::peers::Peers;
+use crate::driver::os::system::{self, clock_ns};
+use crate::driver::os::threads::Worker;
+use crate::failure::lacks_descriptors;
+
+/// How often a read is tried again while there is no descriptor for it.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+pub enum Event {
+    Writer(writer::Event),
+    /// `EntriesRead` will follow once there is a descriptor for the log.
+    EntriesDelayed(io::Error),
+    /// These have the index that was asked for.
+    EntriesRead(u64, Result<Vec<Entry>, String>),
+    SnapshotMade(u64, (Vec<u8>, Checksum)),
+    SnapshotFailed(u64, String),
+    /// The message is the `InstallSnapshot` that the file is for, if any.
+    SnapshotRead(u64, Result<Option<Vec<u8>>, SnapshotError>, Option<Message>),
+    /// The snapshot that a leader has sent.
+    SnapshotDecoded(Message, File, Box<ReadSnapshot>),
+}
+
+/// Hands an event to the event loop, from any thread.
+#[derive(Clone)]
+pub struct Inbox(pub Sender<Event>, pub Arc<Waker>);
+
+impl Inbox {
+    pub fn put(&self, event: Event) {
+        _ = self.0.send(event);
+        _ = self.1.wake();
+    }
+}
+
+/// A node's disk and its connections to peers.
+pub struct RealMachine {
+    pub writer: Writer,
+    pub reader: Reader,
+    pub inbox: Inbox,
+    /// Reads entries and snapshots, and decodes a leader's snapshot.
+    pub reading: Worker,
+    /// Makes snapshots from the log.
+    replaying: Worker,
+    /// None for a server without a cluster.
+    pub peers: Option<Peers>,
+    /// When the snapshot in progress was begun.
+    pub snapshot_begun_ns: Option<u64>,
+    /// The snapshot that the node has finished in this turn.
+    pub compacted: Option<Compacted>,
+    /// The index and the file of the snapshot that the node has taken from its leader in this turn.
+    pub installed: Option<(u64, File)>,
+    /// The `InstallSnapshot` messages of this turn, which need their files.
+    pub offers: Vec<Message>,
+    /// Why the node has ended.
+    pub ended: Option<String>,
+}
+
+impl RealMachine {
+    pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> io::Result<Self> {
+        let (reading, replaying) = (Worker::start("read")?, Worker::start("replay")?);
+        replaying.run(system::lower_priority_of_thread);
+        let (peers, snapshot_begun_ns, compacted, installed, offers, ended) = Default::default();
+        Ok(RealMachine {
+            writer,
+            reader,
+            inbox,
+            reading,
+            replaying,
+            peers,
+            snapshot_begun_ns,
+            compacted,
+            installed,
+            offers,
+            ended,
+        })
+    }
+
+    /// Read a stored snapshot, for `Event::SnapshotRead`.
+    pub fn read_snapshot(&self, index: u64, offer: Option<Message>) {
+        self.read_on(&self.reading, move |reader| Event::SnapshotRead(index, reader.read_snapshot(index), offer));
+    }
+
+    /// Decode a snapshot from the leader, so that this node can answer heartbeats meanwhile.
+    pub fn decode_snapshot(&self, message: Message, file: File) {
+        self.read_on(&self.reading, move |_| {
+            let read = snapshot_file::read(&file);
+            Event::SnapshotDecoded(message, file, read.into())
+        });
+    }
+
+    fn read_on(&self, worker: &Worker, read: impl FnOnce(&Reader) -> Event + Send + 'static) {
+        let (reader, inbox) = (self.reader.clone(), self.inbox.clone());
+        worker.run(move || inbox.put(read(&reader)));
+    }
+}
+
+impl Machine for RealMachine {
+    fn send(&mut self, message: Outgoing) {
+        match message {
+            Outgoing::Raft(offer @ Message { body: Body::InstallSnapshot(_), .. }) => self.offers.push(offer),
+            _ => self.peers.as_mut().expect("a cluster").send(message),
+        }
+    }
+
+    fn flush(&mut self) {
+        self.peers.iter_mut().for_each(Peers::flush);
+    }
+
+    fn disconnect(&mut self, node_id: u64, reason: &'static str) {
+        self.peers.as_mut().expect("a cluster").disconnect(node_id, reason);
+    }
+
+    fn save(&mut self, save: Save, install: Option<File>) {
+        if let Some((snapshot, file)) = save.snapshot.as_ref().zip(install.as_ref()) {
+            self.installed = Some((snapshot.index, file.clone()));
+        }
+        self.writer.put(Job::Write(save, install));
+    }
+
+    fn store_snapshot(&mut self, compacted: Compacted) {
+        self.snapshot_begun_ns.get_or_insert_with(clock_ns);
+        self.writer.put_snapshot(self.compacted.insert(compacted).clone());
+    }
+
+    fn make_snapshot(&mut self, index: u64) {
+        let inbox = self.inbox.clone();
+        self.read_on(&self.replaying, move |reader| {
+            let reason = match snapshot_file::make(reader, index) {
+                Ok(made) => return Event::SnapshotMade(index, made),
+                Err(reason) => reason,
+            };
+            // The replay builds on the stored file. If that is bad, the node replaces it from memory.
+            if let Some(previous) = reader.mark().map(|mark| mark.snapshot.index) {
+                inbox.put(Event::SnapshotRead(previous, reader.read_snapshot(previous), None));
+            }
+            Event::SnapshotFailed(index, reason)
+        });
+    }
+
+    fn read_entries(&mut self, first: u64, last: u64) {
+        let inbox = self.inbox.clone();
+        self.read_on(&self.reading, move |reader| loop {
+            match reader.read_entries(first, last, PIECE_BYTES) {
+                Err(error) if lacks_descriptors(&error) => inbox.put(Event::EntriesDelayed(error)),
+                result => return Event::EntriesRead(first, result.map_err(|error| explain(&error))),
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        });
+    }
+
+    fn store_cluster_id(&mut self, cluster_id: Vec<u8>) {
+        self.writer.put(Job::NoteCluster(cluster_id));
+    }
+
+    fn store_succession(&mut self, succession: Succession) {
+        self.writer.put(Job::NoteSuccession(succession));
+    }
+
+    fn write_stop_file(&mut self, file: StopFile) {
+        self.writer.put(Job::WriteStopFile(file));
+    }
+
+    fn end(&mut self, reason: String) {
+        self.ended = Some(reason);
+    }
+}

@@ -1,0 +1,10 @@
+//! What all parts of the driver need from the operating system.
+
+pub(crate) mod listener;
+pub mod memory;
+pub mod shortage;
+pub mod signals;
+pub mod socket;
+pub(crate) mod source;
+pub mod system;
+pub mod threads;

@@ -1,0 +1,76 @@
+//! Puts reloaded secrets and certificates to use.
+
+use ticketing_node::dispatcher::Secret;
+use ticketing_node::logger::{Level, Value};
+
+use super::files::{self, Update};
+use crate::driver::core::Core;
+use crate::driver::os::system;
+use crate::driver::Server;
+use crate::settings::doors::Door;
+use crate::settings::secrets;
+
+impl<C: Core> Server<C> {
+    pub(crate) fn use_update(&mut self, update: Update, now: u64) {
+        let what = |name| vec![("what", Value::text(name))];
+        match update {
+            Update::Access(found) => {
+                for problem in found.without_rule() {
+                    self.log().always(Level::Error, "settings", &problem, Vec::new());
+                }
+                for warning in found.warnings() {
+                    self.log().always(Level::Warning, "settings", &warning, Vec::new());
+                }
+                self.use_secrets(found.secrets, Level::Info, "reloaded", now);
+            }
+            Update::Narrowed(secrets) => self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now),
+            Update::Privileged(door, secrets) => {
+                match door {
+                    Door::Admin => {
+                        let of_port = self.admin.iter_mut().map(|admin| &mut admin.guard);
+                        of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
+                    }
+                    Door::Status => self.web.guards.pages.iter_mut().for_each(|guard| guard.replace(&secrets)),
+                    Door::Peers => {
+                        // A relay may have been opened with the secret that is gone.
+                        if self.core.peers_mut().is_some_and(|peers| peers.use_secrets(&secrets)) {
+                            self.close_relays();
+                            self.end_relayed(now);
+                        }
+                    }
+                }
+                for warning in secrets::weak(&secrets) {
+                    self.log().always(Level::Warning, "settings", &warning, Vec::new());
+                }
+                let mut fields = what(files::subject(door.setting()));
+                fields
+                    .extend((door != Door::Status).then(|| ("names", Value::list(secrets.iter().map(|it| &it.name)))));
+                self.log().always(Level::Info, "reloaded", "", fields);
+            }
+            Update::Tls(file, tls) => {
+                match file {
+                    files::ADMIN_TLS => self.admin.iter_mut().for_each(|admin| admin.tls = Some(tls.configs.clone())),
+                    files::PEER_TLS => self.core.peers_mut().into_iter().for_each(|peers| peers.use_tls(&tls)),
+                    _ => self.tls = Some(tls.configs),
+                }
+                let expiries = &mut self.web.process.expiries;
+                expiries.retain(|(old, _)| tls.expiries.iter().all(|(new, _)| new != old));
+                expiries.extend(tls.expiries);
+                self.log().always(Level::Info, "reloaded", "", what(files::subject(file)));
+            }
+            Update::Failing(file, why) => {
+                self.web.process.failing.insert(file, why.is_some());
+                if let Some(why) = why {
+                    self.log().always(Level::Error, "reload_failed", &why, what(files::subject(file)));
+                }
+            }
+            Update::Done => system::notify("READY=1"),
+        }
+    }
+
+    fn use_secrets(&mut self, secrets: Vec<Secret>, level: Level, event: &str, now: u64) {
+        let names = Value::list(secrets.iter().map(|secret| &secret.name));
+        self.core.dispatcher().replace_secrets(secrets, now);
+        self.log().always(level, event, "", vec![("what", Value::text("secrets")), ("names", names)]);
+    }
+}
