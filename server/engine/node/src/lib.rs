@@ -6,7 +6,7 @@
 //!
 //! # What a driver must do
 //!
-//! The driver creates a `ClusterNode` from what `Store::open` has recovered, implements `Machine` for the
+//! The driver creates a `ClusterNode` from what `Store::open` has recovered, implements `NodeIo` for the
 //! I/O, and runs this loop with an `Interpreter`. The last two are in [`cluster::effects`].
 //!
 //! ```text
@@ -15,8 +15,8 @@
 //!     a client's bytes:         node.feed(handle, data, now)
 //!     a peer comes or goes:     node.peer_up(hello, now), node.peer_down(node_id)
 //!     a peer's message:         node.step(message, now), or step_snapshot once its whole file is there
-//!     a save is on disk:        interpreter.synced(number, machine), node.synced(number, now)
-//!     due = interpreter.run_turn(node, machine, now)
+//!     a save is on disk:        interpreter.synced(number, io), node.synced(number, now)
+//!     due = interpreter.run_turn(node, io, now)
 //!     write the replies that node.serving has for clients
 //! ```
 //!
@@ -34,8 +34,8 @@
 //!   The `Interpreter` keeps this order.
 //! - A cluster's id is stored before any later save, and the file `replaced` before any later snapshot.
 //! - Replies go out before the driver waits for anything else, because the leader is confirmed only briefly.
-//! - No method of `Machine` blocks, so heartbeats continue while a disk or a peer hangs.
-//! - After a panic or `Machine::end`, the process exits and keeps its files.
+//! - No method of `NodeIo` blocks, so heartbeats continue while a disk or a peer hangs.
+//! - After a panic or `NodeIo::end`, the process exits and keeps its files.
 
 #![forbid(unsafe_code)]
 

@@ -105,7 +105,7 @@ impl Bucket {
     }
 }
 
-pub struct Log {
+pub struct Logger {
     write: Box<dyn FnMut(String)>,
     clock: fn() -> SystemTime,
     is_json: bool,
@@ -116,15 +116,15 @@ pub struct Log {
     allowances: HashMap<&'static str, (Bucket, u64)>,
 }
 
-impl Log {
+impl Logger {
     /// `write` gets each line, with its line ending. It must not block.
     pub fn new(write: impl FnMut(String) + 'static, clock: fn() -> SystemTime, is_json: bool, level: Level) -> Self {
-        Log { write: Box::new(write), clock, is_json, level, is_journal: false, allowances: HashMap::new() }
+        Logger { write: Box::new(write), clock, is_json, level, is_journal: false, allowances: HashMap::new() }
     }
 
     /// Return a log that discards its lines.
     pub fn silent() -> Self {
-        Log::new(drop, || SystemTime::UNIX_EPOCH, false, Level::Error)
+        Logger::new(drop, || SystemTime::UNIX_EPOCH, false, Level::Error)
     }
 
     /// Log an event that clients can cause, unless it has been too frequent.
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn a_flood_is_suppressed_and_counted() {
         let (lines, written) = std::sync::mpsc::channel();
-        let mut log = Log::new(move |line| lines.send(line).unwrap(), SystemTime::now, false, Level::Info);
+        let mut log = Logger::new(move |line| lines.send(line).unwrap(), SystemTime::now, false, Level::Info);
         for now in [0; 25].into_iter().chain([NS_PER_LINE]) {
             log.limited(now, Level::Info, "event", "", Vec::new);
         }

@@ -16,7 +16,7 @@ use ticketing_node::cluster::serving::DISK_FULL;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::dispatcher::{Entropy, Limits, Mode, Secret, State};
 use ticketing_node::explain;
-use ticketing_node::logger::{Level, Log};
+use ticketing_node::logger::{Level, Logger};
 use ticketing_node::peers::messages::{Found, PeerHello};
 use ticketing_node::raft::messages::{Entry, Message, Snapshot};
 use ticketing_node::raft::timing::{Timing, Windows};
@@ -111,7 +111,7 @@ impl PyNode {
         let surroundings = Surroundings {
             limits: Limits::default(),
             secrets: Vec::new(),
-            log: Log::new(move |line| _ = writer.send(line), || SystemTime::UNIX_EPOCH, false, Level::Info),
+            log: Logger::new(move |line| _ = writer.send(line), || SystemTime::UNIX_EPOCH, false, Level::Info),
             jitter: entropy_of(entropy),
             ids: entropy_of(entropy),
             wall_ms: Box::new(move || clock.get()),
@@ -189,17 +189,17 @@ impl PyNode {
 
     fn end_turn<'py>(&mut self, py: Python<'py>, now_ns: u64, wall_ms: u64) -> PyResult<Vec<Call<'py>>> {
         self.wall_ms.set(wall_ms);
-        self.interpret(py, |node, interpreter, machine| interpreter.carry_out(node.end_turn(now_ns), machine))
+        self.interpret(py, |node, interpreter, io| interpreter.carry_out(node.end_turn(now_ns), io))
     }
 
     fn apply<'py>(&mut self, py: Python<'py>, now_ns: u64) -> PyResult<(Option<u64>, Vec<Call<'py>>)> {
         let (mut due_ns, mut entries) = (NEVER, Vec::new());
-        let calls = self.interpret(py, |node, interpreter, machine| {
+        let calls = self.interpret(py, |node, interpreter, io| {
             entries = node.raft().log.slice(node.replica().index + 1, node.raft().applied).to_vec();
             let effects;
             (due_ns, effects) = node.apply(now_ns);
             entries.retain(|entry| entry.index <= node.replica().index);
-            interpreter.carry_out(effects, machine);
+            interpreter.carry_out(effects, io);
         })?;
         self.applied = entries;
         Ok(((due_ns != NEVER).then_some(due_ns), calls))
@@ -208,7 +208,7 @@ impl PyNode {
     // The disk
 
     fn messages_after<'py>(&mut self, py: Python<'py>, number: u64) -> PyResult<Vec<Call<'py>>> {
-        self.interpret(py, |_, interpreter, machine| interpreter.synced(number, machine))
+        self.interpret(py, |_, interpreter, io| interpreter.synced(number, io))
     }
 
     fn synced(&self, number: u64, now_ns: u64) -> PyResult<()> {

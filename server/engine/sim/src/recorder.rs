@@ -1,8 +1,8 @@
-//! A `Machine` that records its calls. Python plays them afterwards, when it may call the node again.
+//! A `NodeIo` that records its calls. Python plays them afterwards, when it may call the node again.
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use ticketing_node::cluster::effects::Machine;
+use ticketing_node::cluster::effects::NodeIo;
 use ticketing_node::cluster::values::{Compacted, File, Outgoing};
 use ticketing_node::raft::messages::Body;
 use ticketing_node::raft::saves::Save;
@@ -14,7 +14,7 @@ use crate::directory::io_error;
 use crate::store::refill;
 use crate::values::As;
 
-/// The name of a method of the Python `Machine`, and its arguments.
+/// The name of a method of the Python `NodeIo`, and its arguments.
 pub type Call<'py> = (&'static str, Bound<'py, PyTuple>);
 
 pub struct Recorder<'a, 'py> {
@@ -43,7 +43,7 @@ impl<'a, 'py> Recorder<'a, 'py> {
     }
 }
 
-impl Machine for Recorder<'_, '_> {
+impl NodeIo for Recorder<'_, '_> {
     fn send(&mut self, message: Outgoing) {
         let mut message = match message {
             Outgoing::Found(found) => return self.record("send", (As(found),)),

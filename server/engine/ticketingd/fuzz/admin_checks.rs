@@ -4,8 +4,8 @@
 mod peak;
 
 use ring::hmac;
-use ticketing_node::dispatcher::{Dispatcher, Limits, Memory, Secret};
-use ticketing_node::logger::{Level, Log};
+use ticketing_node::dispatcher::{Limits, MemoryDispatcher, Secret};
+use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
 use ticketingd::admin::calls::{Call, Host, Progress};
 use ticketingd::admin::guard::Guard;
@@ -40,7 +40,7 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
     let secrets = Vec::from_iter((control >= 0x80).then(|| Secret::new("fuzzer", SECRET.as_bytes()).unwrap()));
     let (guard, mut reader) = (Guard::new(&secrets, "machine"), Reader::default());
     let peer = Peer { address: "peer".into(), certified_name: None, may_be_rebound: true };
-    let mut log = Log::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug);
+    let mut log = Logger::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug);
     let mut parts = data.chunks(1 + usize::from(control & 0x7F).pow(2));
     match parts.find_map(|part| reader.feed(part, &guard, &peer).transpose())? {
         Ok(request) => {
@@ -54,8 +54,8 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
     }
 }
 
-fn call(request: Request, log: Log) -> Response {
-    let mut core = Dispatcher::new(Limits::default(), Vec::new(), log, 0, 0);
+fn call(request: Request, log: Logger) -> Response {
+    let mut core = MemoryDispatcher::new(Limits::default(), Vec::new(), log, 0, 0);
     add_client(&mut core);
     let (mut call, mut is_stop_asked) = (Call::new(request), false);
     for _ in 0..STEPS_MAX {
@@ -70,7 +70,7 @@ fn call(request: Request, log: Log) -> Response {
 }
 
 /// Connect a client that holds the keys `a` and `b` with the tokens 1 and 2, and waits for `a` again.
-fn add_client(core: &mut Dispatcher<(), Memory>) {
+fn add_client(core: &mut MemoryDispatcher<()>) {
     let handle = core.open((), "peer".into(), "tcp", Default::default(), 0);
     let (start, label) = ([&[5][..], &[7; 28]].concat(), b"x");
     let covered = [MAC_CONTEXT_CLIENT, core.connections[handle].output().1, &start, label].concat();

@@ -7,7 +7,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use ticketing_node::dispatcher::Secret;
 use ticketing_node::dispatcher::{Dispatcher, State};
-use ticketing_node::logger::{Level, Log};
+use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::tls::certificate::Certificate;
@@ -31,7 +31,7 @@ pub fn handshake(input: &[u8]) -> bool {
     let mut dispatcher = Dispatcher::new(
         limits,
         secrets,
-        Log::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug),
+        Logger::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug),
         1,
         0,
     );

@@ -5,7 +5,7 @@ use std::sync::mpsc::Receiver;
 use ticketing_node::cluster::redirects::Redirects;
 use ticketing_node::cluster::status::ClusterStatus;
 use ticketing_node::cluster::values::File;
-use ticketing_node::dispatcher::{Connection, Dispatcher, Memory, Mode};
+use ticketing_node::dispatcher::{Connection, Dispatcher, Memory, MemoryDispatcher, Mode};
 use ticketing_table::table::MS;
 
 const US: u64 = MS / 1000;
@@ -72,7 +72,7 @@ pub trait Backend {
     }
 }
 
-impl<S> Backend for Dispatcher<S, Memory> {
+impl<S> Backend for MemoryDispatcher<S> {
     type Socket = S;
     type Mode = Memory;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use lexopt::{Arg, ValueExt};
 use ticketing_node::dispatcher::Limits;
-use ticketing_node::logger::{Level, Log, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
 use crate::banner::announce;
@@ -128,7 +128,7 @@ fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failur
         return check_files(&settings);
     }
     memory::use_one_heap();
-    let mut log = Log::new(threads::start_log()?, SystemTime::now, settings.logs_json, settings.log_level);
+    let mut log = Logger::new(threads::start_log()?, SystemTime::now, settings.logs_json, settings.log_level);
     log.is_journal = system::logs_to_journal();
     for warning in
         settings.warnings(given, memory::allowed()).into_iter().chain(system::raise_file_limit(&settings.limits))
@@ -153,7 +153,7 @@ fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failur
     }
 }
 
-fn check(settings: &Settings, mut log: Log) -> Result<(), Failure> {
+fn check(settings: &Settings, mut log: Logger) -> Result<(), Failure> {
     if let Some(path) = &settings.data_dir {
         open_node::check(settings, path, &mut log)?;
     }

@@ -7,9 +7,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use ring::hmac;
-use ticketing_node::logger::{Level, Log};
+use ticketing_node::dispatcher::MemoryDispatcher;
+use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
-use ticketingd::driver::core::InMemory;
+use ticketingd::driver::os::socket::Socket;
 use ticketingd::driver::Server;
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::Settings;
@@ -48,7 +49,7 @@ fn frame(op: u8, parts: &[&[u8]]) -> Vec<u8> {
 
 /// A server whose turns run in the test's thread.
 struct Rig {
-    server: Server<InMemory>,
+    server: Server<MemoryDispatcher<Socket>>,
     allocations: usize,
     requests: u64,
 }
@@ -61,7 +62,7 @@ impl Rig {
         }
         let server = Server::in_memory(
             &Settings::load(&given).unwrap(),
-            Log::new(drop, std::time::SystemTime::now, false, Level::Info),
+            Logger::new(drop, std::time::SystemTime::now, false, Level::Info),
         )
         .unwrap();
         Rig { server, allocations: 0, requests: 0 }

@@ -11,7 +11,7 @@ use crate::raft::succession::Succession;
 use crate::storage::stop_files::StopFile;
 
 /// Performs I/O for a node. No method may block on the disk or on a peer.
-pub trait Machine {
+pub trait NodeIo {
     /// Send a message, which may get lost. An `InstallSnapshot` goes together with its file, and the evicted
     /// payloads of an `Append` must be read first. If either fails, close the connection to the peer.
     fn send(&mut self, message: Outgoing);
@@ -50,67 +50,67 @@ pub struct Interpreter {
 
 impl Interpreter {
     /// End a node's turn and perform its I/O. Return when the next turn is due, or `NEVER`.
-    pub fn run_turn<S>(&mut self, node: &mut ClusterNode<S>, machine: &mut impl Machine, now: u64) -> u64 {
-        self.carry_out(node.end_turn(now), machine);
+    pub fn run_turn<S>(&mut self, node: &mut ClusterNode<S>, io: &mut impl NodeIo, now: u64) -> u64 {
+        self.carry_out(node.end_turn(now), io);
         let (due_ns, effects) = node.apply(now);
-        self.carry_out(effects, machine);
+        self.carry_out(effects, io);
         due_ns
     }
 
-    pub fn carry_out(&mut self, effects: NodeEffects, machine: &mut impl Machine) {
+    pub fn carry_out(&mut self, effects: NodeEffects, io: &mut impl NodeIo) {
         // This comes first, because the messages may have entries that an old peer can't read.
         for (node_id, reason) in effects.disconnect {
-            machine.disconnect(node_id, reason);
+            io.disconnect(node_id, reason);
         }
         if let Some(cluster_id) = effects.met_cluster {
-            machine.store_cluster_id(cluster_id);
+            io.store_cluster_id(cluster_id);
         }
         // This comes before a snapshot, which may remove the first grant from the log.
         if let Some(succession) = effects.succession {
-            machine.store_succession(succession);
+            io.store_succession(succession);
         }
         // The messages go first, so that this node and its peers can write in parallel.
-        effects.now.into_iter().for_each(|message| machine.send(message));
-        machine.flush();
+        effects.now.into_iter().for_each(|message| io.send(message));
+        io.flush();
         if let Some(save) = effects.save {
             if let Some(snapshot) = &save.snapshot {
                 let file = effects.install.clone().expect("the file of the save's snapshot");
                 (self.unstored, self.installed_by) = (Some((snapshot.clone(), file)), Some(save.number));
             }
-            machine.save(save, effects.install);
+            io.save(save, effects.install);
         }
         if !effects.after_sync.is_empty() {
             self.waiting.push_back((effects.after, effects.after_sync));
         }
         if let Some(compacted) = effects.compacted {
             (self.unstored, self.installed_by) = (Some((compacted.snapshot.clone(), compacted.file.clone())), None);
-            machine.store_snapshot(compacted);
+            io.store_snapshot(compacted);
         }
         if let Some(index) = effects.make_snapshot {
-            machine.make_snapshot(index);
+            io.make_snapshot(index);
         }
         if let Some((first, last)) = effects.read_entries {
-            machine.read_entries(first, last);
+            io.read_entries(first, last);
         }
         if let Some(stop) = effects.stop {
             if let Some(file) = stop.file {
-                machine.write_stop_file(file);
+                io.write_stop_file(file);
             }
-            machine.end(stop.reason);
+            io.end(stop.reason);
         }
     }
 
     /// Send the messages that were waiting for the saves up to `number`.
-    pub fn synced(&mut self, number: u64, machine: &mut impl Machine) {
+    pub fn synced(&mut self, number: u64, io: &mut impl NodeIo) {
         if self.installed_by.take_if(|by| *by <= number).is_some() {
             self.unstored = None;
         }
         let count = self.waiting.iter().take_while(|(after, _)| *after <= number).count();
-        self.waiting.drain(..count).flat_map(|(_, messages)| messages).for_each(|it| machine.send(Outgoing::Raft(it)));
-        machine.flush();
+        self.waiting.drain(..count).flat_map(|(_, messages)| messages).for_each(|it| io.send(Outgoing::Raft(it)));
+        io.flush();
     }
 
-    /// Handle the result of `Machine::store_snapshot`. A turn must follow. Until the file is on disk, peers and
+    /// Handle the result of `NodeIo::store_snapshot`. A turn must follow. Until the file is on disk, peers and
     /// backups get the copy in memory.
     pub fn snapshot_written<S>(&mut self, node: &mut ClusterNode<S>, snapshot: &Snapshot, is_stored: bool, now: u64) {
         node.snapshot_written(snapshot, is_stored, now);

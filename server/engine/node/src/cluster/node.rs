@@ -23,7 +23,7 @@ use super::values::{File, NodeSettings, Stop};
 use super::versions::Versions;
 use crate::dispatcher::{Dispatcher, Limits, Secret};
 use crate::fields::hex;
-use crate::logger::{Fields, Level, Log, Value};
+use crate::logger::{Fields, Level, Logger, Value};
 use crate::peers::messages::{CardExtras, Found, PeerHello};
 use crate::raft::core::{Raft, FOUNDING_TERM};
 use crate::raft::messages::{Body, Message, Snapshot, COPIED_TERM};
@@ -43,7 +43,7 @@ pub type ReadSnapshot = Result<(Snapshot, Replica), String>;
 pub struct Surroundings {
     pub limits: Limits,
     pub secrets: Vec<Secret>,
-    pub log: Log,
+    pub log: Logger,
     /// Random numbers for election timeouts, and for the id of a new cluster.
     pub jitter: Entropy,
     pub ids: Entropy,

@@ -23,7 +23,7 @@ use super::values::NodeSettings;
 use crate::dispatcher::{Connection, Dispatcher, LastFrame, Limits, Mode, Secret, Totals, PART_BYTES};
 use crate::fields::hex;
 use crate::frames::{self, Authority, Refusal};
-use crate::logger::{Level, Log, Value};
+use crate::logger::{Level, Logger, Value};
 use crate::raft::messages::Entry;
 use crate::SECOND;
 
@@ -218,7 +218,7 @@ impl<S> Dispatcher<S, Serving> {
         replica: Replica,
         limits: Limits,
         secrets: Vec<Secret>,
-        log: Log,
+        log: Logger,
     ) -> Self {
         let serving = Serving {
             redirects: Redirects::default(),

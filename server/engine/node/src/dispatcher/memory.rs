@@ -7,11 +7,14 @@ use ticketing_table::table::Table;
 
 use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
 use crate::frames::{self, Authority, Refusal};
-use crate::logger::Log;
+use crate::logger::Logger;
 
 /// Takes the place of `PART_BYTES` while a set waits, because one request can then cause much more work.
 const PART_BYTES_OF_SETS: usize = 1024;
 
+pub type MemoryDispatcher<S> = Dispatcher<S, Memory>;
+
+/// The state that only a `MemoryDispatcher` has.
 pub struct Memory {
     table: Table,
     batch: Batch,
@@ -65,9 +68,9 @@ impl Mode for Memory {
     }
 }
 
-impl<S> Dispatcher<S, Memory> {
+impl<S> MemoryDispatcher<S> {
     /// The wall clock `unix_ms` puts all tokens above those of earlier runs.
-    pub fn new(limits: Limits, secrets: Vec<Secret>, log: Log, unix_ms: u64, now: u64) -> Self {
+    pub fn new(limits: Limits, secrets: Vec<Secret>, log: Logger, unix_ms: u64, now: u64) -> Self {
         let mut table = Table::new((unix_ms << 20).saturating_sub(1), limits.of_table());
         table.configure(limits.of_table(), now);
         Dispatcher::with_mode(Memory { table, batch: Batch::default() }, Authority::STANDALONE, limits, secrets, log)

@@ -27,10 +27,10 @@ use ticketing_table::table::{Table, MS};
 use self::buffers::Buffers;
 pub use self::connection::{Connection, Identity, State};
 pub use self::interface::{Limits, Mode, Secret};
-pub use self::memory::Memory;
+pub use self::memory::{Memory, MemoryDispatcher};
 pub use self::totals::Totals;
 use crate::frames::{self, Authority, Refusal, NONCE_BYTES};
-use crate::logger::{Fields, Level, Log, Value};
+use crate::logger::{Fields, Level, Logger, Value};
 use crate::SECOND;
 
 /// Random bytes for a connection's nonce, for the delay of `auth_failed`, and for an eviction.
@@ -62,11 +62,11 @@ pub fn close_reason(code: u8) -> Option<&'static str> {
     }
 }
 
-pub struct Dispatcher<S, M = Memory> {
+pub struct Dispatcher<S, M> {
     pub mode: M,
     pub limits: Limits,
     pub counters: Counters,
-    pub log: Log,
+    pub log: Logger,
     pub is_draining: bool,
     /// The connections, until the driver removes them. A handle is a position in this slab.
     pub connections: Slab<Connection<S>>,
@@ -104,7 +104,7 @@ pub(crate) enum LastFrame {
 }
 
 impl<S, M: Mode> Dispatcher<S, M> {
-    pub(crate) fn with_mode(mode: M, authority: Authority, limits: Limits, secrets: Vec<Secret>, log: Log) -> Self {
+    pub(crate) fn with_mode(mode: M, authority: Authority, limits: Limits, secrets: Vec<Secret>, log: Logger) -> Self {
         Dispatcher {
             mode,
             authority,

@@ -10,8 +10,8 @@ const STALL_NS: u64 = 100 * SECOND;
 
 /// Return a dispatcher whose one connection entered `state` at time 0, and that state's timeout. The
 /// socket is just the answer of `has_input`.
-fn dispatcher_with(state: State) -> (Dispatcher<bool>, u64) {
-    let mut dispatcher = Dispatcher::new(Limits::default(), Vec::new(), Log::silent(), 1, 0);
+fn dispatcher_with(state: State) -> (MemoryDispatcher<bool>, u64) {
+    let mut dispatcher = Dispatcher::new(Limits::default(), Vec::new(), Logger::silent(), 1, 0);
     dispatcher.has_input = |&has_input| has_input;
     assert_eq!(dispatcher.open(false, "peer".into(), "tcp", Default::default(), 0), HANDLE);
     let mut allowed_ns = ns(HANDSHAKE_TIMEOUT_MS);
@@ -32,7 +32,7 @@ fn dispatcher_with(state: State) -> (Dispatcher<bool>, u64) {
     (dispatcher, allowed_ns)
 }
 
-fn is_open_at(dispatcher: &mut Dispatcher<bool>, now: u64) -> bool {
+fn is_open_at(dispatcher: &mut MemoryDispatcher<bool>, now: u64) -> bool {
     dispatcher.end_turn(now);
     !dispatcher.connections[HANDLE].is_closing()
 }

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ring::hmac;
-use ticketing_node::cluster::effects::{Interpreter, Machine};
+use ticketing_node::cluster::effects::{Interpreter, NodeIo};
 use ticketing_node::cluster::node::{ClusterNode, Surroundings};
 use ticketing_node::cluster::snapshot_file::{self, PIECE_BYTES};
 use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{Compacted, File, NodeSettings, Outgoing, SnapshotPolicy};
 use ticketing_node::dispatcher::Limits;
 use ticketing_node::formats_gen::SECTOR_BYTES;
-use ticketing_node::logger::Log;
+use ticketing_node::logger::Logger;
 use ticketing_node::raft::saves::Save;
 use ticketing_node::raft::succession::Succession;
 use ticketing_node::storage::directory::Directory;
@@ -41,7 +41,7 @@ enum Job {
 #[derive(Default)]
 struct Jobs(VecDeque<Job>);
 
-impl Machine for Jobs {
+impl NodeIo for Jobs {
     fn send(&mut self, _: Outgoing) {
         panic!("a server without a cluster has no peers");
     }
@@ -109,7 +109,7 @@ impl Server {
         let surroundings = Surroundings {
             limits: Limits::default(),
             secrets: Vec::new(),
-            log: Log::silent(),
+            log: Logger::silent(),
             jitter: Box::new(|| ID),
             ids: Box::new(|| ID),
             wall_ms: Box::new(|| 1),

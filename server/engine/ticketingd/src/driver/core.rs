@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use mio::Registry;
-use ticketing_node::dispatcher::{Dispatcher, Memory};
+use ticketing_node::dispatcher::{Dispatcher, MemoryDispatcher};
 
 use super::node::peers::Peers;
 use super::os::listener::{Accepted, Listener};
@@ -13,9 +13,6 @@ use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::tls::Configs;
-
-/// The core of memory mode.
-pub type InMemory = Dispatcher<Socket, Memory>;
 
 /// The default methods describe memory mode.
 pub trait Core: Backend<Socket = Socket> {
@@ -73,7 +70,7 @@ pub trait Core: Backend<Socket = Socket> {
     fn close(&mut self) {}
 }
 
-impl Core for InMemory {
+impl Core for MemoryDispatcher<Socket> {
     fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
         Dispatcher::feed(self, handle, data, now);
     }

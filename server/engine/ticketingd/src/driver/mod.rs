@@ -15,14 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Waker};
-use ticketing_node::dispatcher::{Dispatcher, State, PART_BYTES};
-use ticketing_node::logger::Log;
+use ticketing_node::dispatcher::{Dispatcher, MemoryDispatcher, State, PART_BYTES};
+use ticketing_node::logger::Logger;
 use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
 use self::clients::pace::Pace;
 use self::clients::queues::Queues;
-use self::core::{Core, InMemory};
+use self::core::Core;
 use self::http::admin::Admin;
 use self::http::console;
 use self::http::web::Web;
@@ -85,15 +85,15 @@ fn all_listeners<'a>(
     clients.iter_mut().chain(&mut web.listeners).chain(admin.iter_mut().flat_map(|admin| &mut admin.listeners))
 }
 
-impl Server<InMemory> {
-    pub fn in_memory(settings: &Settings, log: Log) -> Result<Self, Failure> {
+impl Server<MemoryDispatcher<Socket>> {
+    pub fn in_memory(settings: &Settings, log: Logger) -> Result<Self, Failure> {
         let secrets = settings.access.secrets.clone();
         Server::start(settings, |_| Ok(Dispatcher::new(settings.limits, secrets, log, system::unix_ms(), clock_ns())))
     }
 }
 
 impl Server<NodeDriver> {
-    pub fn on_disk(settings: &Settings, path: &Path, log: Log) -> Result<Self, Failure> {
+    pub fn on_disk(settings: &Settings, path: &Path, log: Logger) -> Result<Self, Failure> {
         Server::start(settings, |waker| NodeDriver::open(settings, path, log, waker))
     }
 }
@@ -174,7 +174,7 @@ impl<C: Core> Server<C> {
         self.peer_addresses.clone()
     }
 
-    pub fn log(&mut self) -> &mut Log {
+    pub fn log(&mut self) -> &mut Logger {
         &mut self.core.dispatcher().log
     }
 

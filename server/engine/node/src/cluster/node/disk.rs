@@ -19,7 +19,7 @@ impl<S> ClusterNode<S> {
         self.raft.synced(number, now);
     }
 
-    /// Handle the result of `Machine::read_entries`.
+    /// Handle the result of `NodeIo::read_entries`.
     pub fn entries_read(&mut self, first: u64, result: Result<Vec<Entry>, String>) {
         match result {
             _ if !self.backlog.awaits(first) => {}
@@ -28,12 +28,12 @@ impl<S> ClusterNode<S> {
         }
     }
 
-    /// Handle the result of `Machine::make_snapshot`, which is None if it has failed. Return whether it was wanted.
+    /// Handle the result of `NodeIo::make_snapshot`, which is None if it has failed. Return whether it was wanted.
     pub fn snapshot_made(&mut self, index: u64, result: Option<(Vec<u8>, Checksum)>) -> bool {
         self.snapshots.made(&mut self.raft, index, result)
     }
 
-    /// Handle the result of `Machine::store_snapshot`. After a failure, the node tries again.
+    /// Handle the result of `NodeIo::store_snapshot`. After a failure, the node tries again.
     pub fn snapshot_written(&mut self, snapshot: &Snapshot, is_stored: bool, now: u64) {
         self.snapshots.written(snapshot, is_stored, now);
     }

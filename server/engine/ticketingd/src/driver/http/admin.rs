@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mio::event::Event;
 use mio::Registry;
-use ticketing_node::logger::{Level, Log, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_node::SECOND;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
@@ -175,7 +175,7 @@ impl Admin {
         due_ns
     }
 
-    fn accept(&mut self, registry: &Registry, log: &mut Log, now: u64) -> u64 {
+    fn accept(&mut self, registry: &Registry, log: &mut Logger, now: u64) -> u64 {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
                 let Ok(Some(accepted)) = self.listeners[place].accept() else { break };
@@ -256,7 +256,7 @@ impl Admin {
     }
 
     /// Read once. Input after the request is discarded.
-    fn read(&self, caller: &mut Caller, log: &mut Log, now: u64) {
+    fn read(&self, caller: &mut Caller, log: &mut Logger, now: u64) {
         let mut buffer = [0; READ_BYTES];
         let bytes = caller.socket.read(&mut buffer).unwrap_or_else(|error| {
             let text = explain(&error).replace("--tls-", "--admin-tls-");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ticketing_node::cluster::status::leader_slot;
-use ticketing_node::logger::{Fields, Level, Log, Value};
+use ticketing_node::logger::{Fields, Level, Logger, Value};
 use ticketing_node::raft::core::Raft;
 use ticketing_node::raft::giving_way::Cause;
 use ticketing_node::raft::timing::Timing;
@@ -84,16 +84,16 @@ impl Findings {
 }
 
 #[derive(Default)]
-pub struct NetworkWatch {
+pub struct NetworkHealth {
     /// For each slot, how many checks in a row have found its clock to be far off.
     skewed: BTreeMap<u8, u64>,
     warned_ns: BTreeMap<(Trouble, u8), u64>,
     logged_setback: Option<(u64, Cause)>,
 }
 
-impl NetworkWatch {
+impl NetworkHealth {
     /// Log what is wrong, and repeat it once a minute. Call this about once a second.
-    pub fn check(&mut self, found: Findings, log: &mut Log, now: u64) {
+    pub fn check(&mut self, found: Findings, log: &mut Logger, now: u64) {
         let mut warn = |event, text: String, fields: Fields| log.limited(now, Level::Warning, event, &text, || fields);
         let far = found.clocks.into_iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > SKEW_MS);
         let before = std::mem::take(&mut self.skewed);
@@ -153,13 +153,14 @@ mod tests {
     /// Check once a second for 70 s, and return each line's second and its text from the event's name on.
     fn logged(change: impl Fn(u64, &mut Findings)) -> Vec<(u64, String)> {
         let (lines, written) = std::sync::mpsc::channel();
-        let mut log = Log::new(move |line| lines.send(line).unwrap(), std::time::SystemTime::now, false, Level::Info);
-        let (mut watch, mut all) = (NetworkWatch::default(), Vec::new());
+        let mut log =
+            Logger::new(move |line| lines.send(line).unwrap(), std::time::SystemTime::now, false, Level::Info);
+        let (mut health, mut all) = (NetworkHealth::default(), Vec::new());
         for second in 0..70 {
             let (clocks, round_trips_ns, cut_off, setback, timing) = Default::default();
             let mut found = Findings { clocks, round_trips_ns, cut_off, setback, timing, extra_ns: 0 };
             change(second, &mut found);
-            watch.check(found, &mut log, second * SECOND);
+            health.check(found, &mut log, second * SECOND);
             all.extend(written.try_iter().map(|line| (second, line.split_once(" warning ").unwrap().1.into())));
         }
         all

@@ -1,5 +1,5 @@
 //! Connects a node to its disk and its peers. `ClusterNode` makes all decisions, `Interpreter` says what to
-//! write and send, and `RealMachine` does it.
+//! write and send, and `RealIo` does it.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -15,7 +15,7 @@ use ticketing_node::cluster::status::ClusterStatus;
 use ticketing_node::cluster::values::{Compacted, File};
 use ticketing_node::dispatcher::{Connection, Dispatcher};
 use ticketing_node::explain;
-use ticketing_node::logger::{Level, Log, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_node::raft::messages::{Body, Message};
 use ticketing_node::storage::directory::rejoin;
 use ticketing_node::storage::reader::SnapshotError;
@@ -23,10 +23,10 @@ use ticketing_node::storage::reader::SnapshotError;
 use super::disk;
 use super::disk::space::Space;
 use super::disk::writer::{self, Writer};
-use super::node_health::{is_restore_pause, NodeWatch};
+use super::node_health::{is_restore_pause, NodeHealth};
 use super::open_node::{failure, lock, open_node, OpenedNode};
 use super::peers::{Peers, Plumbing, Unreadable};
-use super::real_io::{Event, Inbox, RealMachine};
+use super::real_io::{Event, Inbox, RealIo};
 use super::snapshot_waiters::SnapshotWaiters;
 use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
 use crate::driver::core::Core;
@@ -49,9 +49,9 @@ pub struct NodeDriver {
     counts: NodeCounts,
     is_new: bool,
     interpreter: Interpreter,
-    machine: RealMachine,
+    io: RealIo,
     events: Receiver<Event>,
-    watch: NodeWatch,
+    health: NodeHealth,
     space: Arc<Space>,
     snapshot_waiters: SnapshotWaiters,
     /// The last leader that this node has known of, and its term.
@@ -66,19 +66,19 @@ pub struct NodeDriver {
 
 impl NodeDriver {
     /// Open the data directory. `waker` is woken whenever another thread has a result.
-    pub fn open(settings: &Settings, path: &Path, log: Log, waker: Arc<Waker>) -> Result<Self, Failure> {
+    pub fn open(settings: &Settings, path: &Path, log: Logger, waker: Arc<Waker>) -> Result<Self, Failure> {
         // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
         let disk::Locked { directory, is_gone, space } = lock(path).map_err(|error| failure(path, error))?;
-        let watch = NodeWatch::new(directory.label().into());
+        let health = NodeHealth::new(directory.label().into());
         let OpenedNode { store, mut node, is_new } =
             open_node(settings, directory, log).map_err(|error| failure(path, error))?;
         for note in &store.notes {
-            node.serving.log.always(Level::Warning, "data_dir", note, watch.path_field());
+            node.serving.log.always(Level::Warning, "data_dir", note, health.path_field());
         }
         if is_new {
-            watch.log_new_directory(&mut node);
+            health.log_new_directory(&mut node);
         }
         let wal_bytes = store.reader().wal_bytes().map_err(|error| failure(path, error.into()))?;
         let counts = NodeCounts::new(wal_bytes, space.left());
@@ -93,9 +93,9 @@ impl NodeDriver {
             counts,
             is_new,
             interpreter: Interpreter::default(),
-            machine: RealMachine::new(writer, reader, inbox)?,
+            io: RealIo::new(writer, reader, inbox)?,
             events,
-            watch,
+            health,
             space,
             snapshot_waiters: SnapshotWaiters::default(),
             last_leader: (0, 0),
@@ -106,7 +106,7 @@ impl NodeDriver {
     }
 
     fn peers(&self) -> Option<&Peers> {
-        self.machine.peers.as_ref()
+        self.io.peers.as_ref()
     }
 
     fn fail(&mut self, code: u8, reason: &str) -> Failure {
@@ -118,12 +118,12 @@ impl NodeDriver {
         match event {
             writer::Event::Synced(number, took) => {
                 self.counts.fsyncs.add(took.as_nanos() as u64);
-                self.watch.synced(&mut self.node, took.as_nanos() as u64, now);
-                self.interpreter.synced(number, &mut self.machine);
+                self.health.synced(&mut self.node, took.as_nanos() as u64, now);
+                self.interpreter.synced(number, &mut self.io);
                 self.node.synced(number, now);
             }
             writer::Event::Full(shortage) => {
-                let cause = self.watch.full(&mut self.node, shortage.as_deref(), now);
+                let cause = self.health.full(&mut self.node, shortage.as_deref(), now);
                 self.node.disk_full(shortage.is_some(), &cause, now);
             }
             writer::Event::SnapshotWritten(snapshot, written) => {
@@ -135,23 +135,25 @@ impl NodeDriver {
             }
             writer::Event::LogGone if self.peers().is_some() => {
                 return Err(
-                    self.fail(EXIT_DATA_DIR, &format!("{} was deleted or moved. {}", self.watch.path, rejoin()))
+                    self.fail(EXIT_DATA_DIR, &format!("{} was deleted or moved. {}", self.health.path, rejoin()))
                 );
             }
             writer::Event::LogGone => {
                 // If this server exited, its supervisor would start it again without its tickets.
                 self.node.log_gone(now);
-                self.watch.log_gone(&self.node, now);
+                self.health.log_gone(&self.node, now);
             }
             writer::Event::Failed(error) => {
-                return Err(self.fail(EXIT_DISK, &format!("{} can't be written: {}", self.watch.path, explain(&error))));
+                return Err(
+                    self.fail(EXIT_DISK, &format!("{} can't be written: {}", self.health.path, explain(&error)))
+                );
             }
         }
         Ok(())
     }
 
     fn on_snapshot_written(&mut self, index: u64, written: io::Result<usize>, now: u64) {
-        let begun_ns = self.machine.snapshot_begun_ns.take().unwrap_or(now);
+        let begun_ns = self.io.snapshot_begun_ns.take().unwrap_or(now);
         match written {
             Ok(size) => {
                 self.counts.snapshots.add(now.saturating_sub(begun_ns));
@@ -160,7 +162,7 @@ impl NodeDriver {
                 memory::trim();
             }
             Err(error) => {
-                let text = format!("the snapshot can't be stored in {}: {}", self.watch.path, explain(&error));
+                let text = format!("the snapshot can't be stored in {}: {}", self.health.path, explain(&error));
                 self.log_snapshot_failure(Level::Error, index, &text, now);
             }
         }
@@ -173,9 +175,9 @@ impl NodeDriver {
     fn on_event(&mut self, event: Event, now: u64) -> Result<(), Failure> {
         match event {
             Event::Writer(event) => return self.on_writer_event(event, now),
-            Event::EntriesDelayed(error) => self.watch.replay_waits(&mut self.node, &error, now),
+            Event::EntriesDelayed(error) => self.health.replay_waits(&mut self.node, &error, now),
             Event::EntriesRead(first, result) => {
-                self.watch.replay_shortage = None;
+                self.health.replay_shortage = None;
                 self.node.entries_read(first, result);
             }
             Event::SnapshotMade(index, made) => _ = self.node.snapshot_made(index, Some(made)),
@@ -184,7 +186,7 @@ impl NodeDriver {
                     return Ok(());
                 }
                 self.log_snapshot_failure(Level::Warning, index, &reason, now);
-                self.machine.snapshot_begun_ns = None;
+                self.io.snapshot_begun_ns = None;
                 if !self.node.is_making_snapshot() {
                     self.snapshot_waiters.fail(&format!("no snapshot was made: {reason}"));
                 }
@@ -213,17 +215,17 @@ impl NodeDriver {
             Ok(file) => return file.map(File::from).inspect(|file| self.snapshot_waiters.deliver(index, file)),
             Err(SnapshotError::Bad(problem)) => self.node.snapshot_damaged(index, &problem),
             Err(SnapshotError::Io(error)) => {
-                let text = format!("the snapshot in {} can't be read: {}", self.watch.path, explain(&error));
+                let text = format!("the snapshot in {} can't be read: {}", self.health.path, explain(&error));
                 self.log_snapshot_failure(Level::Error, index, &text, now);
                 self.snapshot_waiters.fail(&text);
-                self.watch.not_sent(&text, now);
+                self.health.not_sent(&text, now);
             }
         }
         None
     }
 
     fn send_snapshot(&mut self, offer: &Message, file: Option<File>) {
-        match (&mut self.machine.peers, file) {
+        match (&mut self.io.peers, file) {
             (Some(peers), Some(file)) => peers.send_snapshot(offer, file),
             // The peer gets the latest snapshot when it has connected again.
             (Some(peers), None) => peers.disconnect(offer.to, "the snapshot that it needs isn't available"),
@@ -233,26 +235,26 @@ impl NodeDriver {
 
     /// Do what the peers' connections need after a turn. Return when the next turn is due.
     fn serve_peers(&mut self, now: u64) -> Result<u64, Failure> {
-        while let Some(message) = self.machine.offers.pop() {
+        while let Some(message) = self.io.offers.pop() {
             let Body::InstallSnapshot(offer) = &message.body else { continue };
             match self.interpreter.file_of(&offer.snapshot) {
-                None => self.machine.read_snapshot(offer.snapshot.index, Some(message)),
+                None => self.io.read_snapshot(offer.snapshot.index, Some(message)),
                 file => self.send_snapshot(&message, file),
             }
         }
-        let Some(peers) = &mut self.machine.peers else { return Ok(u64::MAX) };
+        let Some(peers) = &mut self.io.peers else { return Ok(u64::MAX) };
         let due_ns = peers.after_turn(&mut self.node, now);
         // Entries before the base were deleted on purpose.
         let is_needed = |unreadable: &Unreadable| unreadable.0 > self.node.raft().log.base_index();
         let Some(Unreadable(first, error)) = peers.unreadable.take().filter(is_needed) else { return Ok(due_ns) };
-        let problem = format!("the log in {} can't be read: {}", self.watch.path, explain(&error));
+        let problem = format!("the log in {} can't be read: {}", self.health.path, explain(&error));
         if error.kind() == ErrorKind::InvalidData {
             // The node couldn't start from this log again.
             return Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())));
         } else if writer::is_temporary(&error) || first > self.node.replica().index {
             // A snapshot can replace only applied entries, and a restarted leader may have applied none yet.
             self.node.serving.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
-            self.watch.not_sent(&problem, now);
+            self.health.not_sent(&problem, now);
         } else {
             self.node.log_unreadable(first, &problem);
         }
@@ -266,31 +268,31 @@ impl NodeDriver {
         if std::mem::replace(&mut self.last_leader, (leader, raft.term)) != self.last_leader {
             self.counts.leader_changes += 1;
             if raft.is_leader() {
-                self.watch.log_pause(&mut self.node, now);
+                self.health.log_pause(&mut self.node, now);
             }
         }
     }
 
     /// Note what the last turn has changed. Return whether another one must follow at once.
     fn after_turn(&mut self, now: u64) -> bool {
-        self.watch.check(&mut self.node, self.machine.peers.as_ref(), now);
+        self.health.check(&mut self.node, self.io.peers.as_ref(), now);
         self.see_leader(now);
         self.space.reserve(self.node.reserved_bytes());
         if !self.has_replayed && self.last_leader.1 > 0 && self.node.replica().term == self.last_leader.1 {
             self.has_replayed = true;
             memory::trim();
         }
-        if let Some((index, file)) = self.machine.installed.take().filter(|&(index, _)| index > 1) {
+        if let Some((index, file)) = self.io.installed.take().filter(|&(index, _)| index > 1) {
             let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(file.len()))];
             self.node.serving.log.limited(now, Level::Info, "snapshot_installed", "", fields);
             // This has cancelled any snapshot that the node was making.
             self.snapshot_waiters.deliver(index, &file);
-            self.machine.snapshot_begun_ns = None;
+            self.io.snapshot_begun_ns = None;
         }
         if self.node.is_making_snapshot() {
-            self.machine.snapshot_begun_ns.get_or_insert(now);
+            self.io.snapshot_begun_ns.get_or_insert(now);
         }
-        let Some(Compacted { snapshot, file, .. }) = self.machine.compacted.take() else { return false };
+        let Some(Compacted { snapshot, file, .. }) = self.io.compacted.take() else { return false };
         self.snapshot_waiters.deliver(snapshot.index, &file);
         if !self.snapshot_waiters.is_empty() {
             // These callers asked after this snapshot was begun.
@@ -319,7 +321,7 @@ impl Backend for NodeDriver {
             counts: &self.counts,
             redirects: &node.serving.mode.redirects,
             log_room_bytes: node.log_room().left().min(self.counts.disk_room_bytes as u64),
-            slow_sync_ns: self.watch.slow_sync_ns(node, now),
+            slow_sync_ns: self.health.slow_sync_ns(node, now),
             round_trips_ns: peers.map_or(Vec::new(), Peers::round_trips_ns),
             leader_console: peers.zip(status.leader_slot).map_or(&[], |(peers, slot)| peers.console_address(slot)),
             status,
@@ -327,7 +329,7 @@ impl Backend for NodeDriver {
     }
 
     fn not_ready(&self, now: u64) -> Option<String> {
-        self.is_stopping().then(|| "draining".into()).or_else(|| self.watch.not_ready(&self.node, self.peers(), now))
+        self.is_stopping().then(|| "draining".into()).or_else(|| self.health.not_ready(&self.node, self.peers(), now))
     }
 
     fn is_stopping(&self) -> bool {
@@ -365,7 +367,7 @@ impl Backend for NodeDriver {
         match raft.snapshot.as_ref().filter(|snapshot| snapshot.index >= raft.applied) {
             Some(snapshot) => match self.interpreter.file_of(snapshot) {
                 Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
-                None => self.machine.read_snapshot(snapshot.index, None),
+                None => self.io.read_snapshot(snapshot.index, None),
             },
             None => self.node.request_snapshot(),
         }
@@ -390,24 +392,24 @@ impl Core for NodeDriver {
         listeners: Vec<Listener>,
         registry: Registry,
     ) -> io::Result<()> {
-        let RealMachine { inbox, reader, reading, .. } = &self.machine;
+        let RealIo { inbox, reader, reading, .. } = &self.io;
         let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
-        self.machine.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
+        self.io.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
         Ok(())
     }
 
     fn peers_mut(&mut self) -> Option<&mut Peers> {
-        self.machine.peers.as_mut()
+        self.io.peers.as_mut()
     }
 
     fn read_peers(&mut self, buffer: &mut [u8]) {
-        let Some(peers) = &mut self.machine.peers else { return };
+        let Some(peers) = &mut self.io.peers else { return };
         self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
         peers.read(&mut self.node, buffer);
         for (message, file) in std::mem::take(&mut peers.snapshots) {
             if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
                 self.decoding.push(message.sender);
-                self.machine.decode_snapshot(message, file);
+                self.io.decode_snapshot(message, file);
             } else {
                 self.node.step_snapshot(&message, file, clock_ns());
             }
@@ -415,14 +417,14 @@ impl Core for NodeDriver {
     }
 
     fn relay(&mut self, client: Accepted, now: u64) -> Option<Accepted> {
-        match &mut self.machine.peers {
+        match &mut self.io.peers {
             Some(peers) => peers.relay(&mut self.node, client, now),
             None => Some(client),
         }
     }
 
     fn serve_relays(&mut self, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
-        self.machine.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
+        self.io.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
     }
 
     fn begin_hand_over(&mut self) -> bool {
@@ -436,11 +438,11 @@ impl Core for NodeDriver {
     }
 
     fn close(&mut self) {
-        if let Some(peers) = self.machine.peers.take() {
+        if let Some(peers) = self.io.peers.take() {
             peers.stop(&mut self.node);
         }
-        if !self.machine.writer.close(CLOSE_TIMEOUT) {
-            let text = format!("{}: a write has hung for {} s", self.watch.path, CLOSE_TIMEOUT.as_secs());
+        if !self.io.writer.close(CLOSE_TIMEOUT) {
+            let text = format!("{}: a write has hung for {} s", self.health.path, CLOSE_TIMEOUT.as_secs());
             self.node.serving.log.always(Level::Error, "disk", &text, Vec::new());
         }
     }
@@ -453,8 +455,8 @@ impl Core for NodeDriver {
         while let Ok(event) = self.events.try_recv() {
             self.on_event(event, now)?;
         }
-        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.machine, now);
-        if let Some(reason) = self.machine.ended.take() {
+        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.io, now);
+        if let Some(reason) = self.io.ended.take() {
             return Err(self.fail(EXIT_DATA_DIR, &reason));
         }
         if self.node.serving.limits.buffered_bytes.is_some() {

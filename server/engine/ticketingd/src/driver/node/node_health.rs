@@ -15,7 +15,7 @@ use ticketing_node::storage::store::is_full;
 use ticketing_node::{explain, SECOND};
 use ticketing_table::table::MS;
 
-use super::network_health::{too_far, Findings, NetworkWatch};
+use super::network_health::{too_far, Findings, NetworkHealth};
 use super::peers::Peers;
 use crate::driver::os::socket::Socket;
 use crate::settings::permissions::inode_hint;
@@ -40,7 +40,7 @@ struct Gone {
 }
 
 #[derive(Default)]
-pub struct NodeWatch {
+pub struct NodeHealth {
     /// The data directory, as it is shown.
     pub path: String,
     /// Why the replay of the log can't go on for now.
@@ -54,7 +54,7 @@ pub struct NodeWatch {
     /// Until this time, writes may have waited for space or descriptors, which doesn't make the disk slow.
     short_until_ns: u64,
     gone: Option<Gone>,
-    network: NetworkWatch,
+    network: NetworkHealth,
     /// When the cluster is checked next.
     check_at_ns: Option<u64>,
     /// How many checks in a row have found the node not ready, and the reason that was logged last.
@@ -74,9 +74,9 @@ pub fn is_restore_pause(node: &Node) -> bool {
         || grants_held_ns(node, node.raft().now_ns) == 0
 }
 
-impl NodeWatch {
+impl NodeHealth {
     pub fn new(path: String) -> Self {
-        NodeWatch { path, ..NodeWatch::default() }
+        NodeHealth { path, ..NodeHealth::default() }
     }
 
     pub fn path_field(&self) -> Fields {

@@ -9,7 +9,7 @@ use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::explain;
 use ticketing_node::formats_gen::{IDENTITY_FILE, SETTING_ASIDE_FILE};
-use ticketing_node::logger::{Level, Log};
+use ticketing_node::logger::{Level, Logger};
 use ticketing_node::raft::configuration::{founding_version, Configuration};
 use ticketing_node::raft::messages::{Entry, FOUND, NOOP};
 use ticketing_node::storage::directory::{Directory, OpenError, KEEP_NEWER};
@@ -82,7 +82,7 @@ fn draw() -> u64 {
 }
 
 /// Load a node from its data directory, or create a new one.
-pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Log) -> Result<OpenedNode, OpenError> {
+pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Logger) -> Result<OpenedNode, OpenError> {
     let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
     let mut opened = open_store(directory)?;
@@ -158,7 +158,7 @@ fn check_place(cluster: Option<&ClusterSettings>, label: &str, own: u64, stored:
 }
 
 /// Test whether a node would start from this directory, without creating or changing anything.
-pub fn check(settings: &Settings, path: &Path, log: &mut Log) -> Result<(), Failure> {
+pub fn check(settings: &Settings, path: &Path, log: &mut Logger) -> Result<(), Failure> {
     if let Some(obstacle) = directory_obstacle(path) {
         let start = format!("data directory {} can't be used", path.display());
         if path.join(IDENTITY_FILE).exists() {
@@ -171,7 +171,7 @@ pub fn check(settings: &Settings, path: &Path, log: &mut Log) -> Result<(), Fail
         if !path.exists() {
             return nesting::refuse_if_nested(path);
         }
-        open_node(settings, untouched(path)?, Log::silent()).map(drop)
+        open_node(settings, untouched(path)?, Logger::silent()).map(drop)
     };
     check().map_err(|error| failure(path, error))
 }

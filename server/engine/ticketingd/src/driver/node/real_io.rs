@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::Waker;
-use ticketing_node::cluster::effects::Machine;
+use ticketing_node::cluster::effects::NodeIo;
 use ticketing_node::cluster::node::ReadSnapshot;
 use ticketing_node::cluster::replica::Checksum;
 use ticketing_node::cluster::snapshot_file::{self, PIECE_BYTES};
@@ -53,7 +53,7 @@ impl Inbox {
 }
 
 /// A node's disk and its connections to peers.
-pub struct RealMachine {
+pub struct RealIo {
     pub writer: Writer,
     pub reader: Reader,
     pub inbox: Inbox,
@@ -75,12 +75,12 @@ pub struct RealMachine {
     pub ended: Option<String>,
 }
 
-impl RealMachine {
+impl RealIo {
     pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> io::Result<Self> {
         let (reading, replaying) = (Worker::start("read")?, Worker::start("replay")?);
         replaying.run(system::lower_priority_of_thread);
         let (peers, snapshot_begun_ns, compacted, installed, offers, ended) = Default::default();
-        Ok(RealMachine {
+        Ok(RealIo {
             writer,
             reader,
             inbox,
@@ -114,7 +114,7 @@ impl RealMachine {
     }
 }
 
-impl Machine for RealMachine {
+impl NodeIo for RealIo {
     fn send(&mut self, message: Outgoing) {
         match message {
             Outgoing::Raft(offer @ Message { body: Body::InstallSnapshot(_), .. }) => self.offers.push(offer),
