@@ -1,7 +1,9 @@
-//! Rate-limited log lines, as text or JSON, in the format of `ticketing_server/driver/log.py`.
+//! Rate-limited log lines, as text or JSON, in the format of `ticketing_server/driver/logger.py`.
 
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt::{Display, Write};
+use std::rc::Rc;
 use std::time::SystemTime;
 
 use crate::json::{Json, Object, Raw};
@@ -105,48 +107,50 @@ impl Bucket {
     }
 }
 
+/// Clones share their output and their rate limits, so each part of a server can have its own.
+#[derive(Clone)]
 pub struct Logger {
-    write: Box<dyn FnMut(String)>,
+    write: Rc<dyn Fn(String)>,
     clock: fn() -> SystemTime,
     is_json: bool,
     level: Level,
     /// Whether the lines go to systemd's journal.
     pub is_journal: bool,
     /// For each event, its rate limit and the number of lines suppressed since the last one.
-    allowances: HashMap<&'static str, (Bucket, u64)>,
+    allowances: Rc<RefCell<HashMap<&'static str, (Bucket, u64)>>>,
+}
+
+impl Default for Logger {
+    fn default() -> Self {
+        Logger::silent()
+    }
 }
 
 impl Logger {
     /// `write` gets each line, with its line ending. It must not block.
-    pub fn new(write: impl FnMut(String) + 'static, clock: fn() -> SystemTime, is_json: bool, level: Level) -> Self {
-        Logger { write: Box::new(write), clock, is_json, level, is_journal: false, allowances: HashMap::new() }
+    pub fn new(write: impl Fn(String) + 'static, clock: fn() -> SystemTime, is_json: bool, level: Level) -> Self {
+        Logger { write: Rc::new(write), clock, is_json, level, is_journal: false, allowances: Rc::default() }
     }
 
-    /// Return a log that discards its lines.
+    /// Return a logger that discards its lines.
     pub fn silent() -> Self {
         Logger::new(drop, || SystemTime::UNIX_EPOCH, false, Level::Error)
     }
 
     /// Log an event that clients can cause, unless it has been too frequent.
-    pub fn limited(
-        &mut self,
-        now: u64,
-        level: Level,
-        event: &'static str,
-        text: &str,
-        fields: impl FnOnce() -> Fields,
-    ) {
+    pub fn limited(&self, now: u64, level: Level, event: &'static str, text: &str, fields: impl FnOnce() -> Fields) {
         if let Some(last) = self.allow(now, level, event) {
             self.always(level, event, text, [fields(), last].concat());
         }
     }
 
     /// Return None if the event must be suppressed. Otherwise, return the fields that end its line.
-    pub fn allow(&mut self, now: u64, level: Level, event: &'static str) -> Option<Fields> {
+    pub fn allow(&self, now: u64, level: Level, event: &'static str) -> Option<Fields> {
         if level < self.level {
             return None;
         }
-        let (bucket, suppressed) = self.allowances.entry(event).or_default();
+        let mut allowances = self.allowances.borrow_mut();
+        let (bucket, suppressed) = allowances.entry(event).or_default();
         if !bucket.take(BURST_LINES, NS_PER_LINE, now) {
             *suppressed += 1;
             return None;
@@ -154,7 +158,7 @@ impl Logger {
         Some(Vec::from_iter((*suppressed > 0).then(|| ("suppressed", Value::plain(std::mem::take(suppressed))))))
     }
 
-    pub fn always(&mut self, level: Level, event: &str, text: &str, fields: Fields) {
+    pub fn always(&self, level: Level, event: &str, text: &str, fields: Fields) {
         if level < self.level {
             return;
         }
@@ -172,7 +176,7 @@ impl Logger {
         self.raw(if self.is_journal { level.for_journal(&line) } else { line });
     }
 
-    pub fn raw(&mut self, text: String) {
+    pub fn raw(&self, text: String) {
         (self.write)(text);
     }
 }
@@ -237,7 +241,7 @@ mod tests {
     #[test]
     fn a_flood_is_suppressed_and_counted() {
         let (lines, written) = std::sync::mpsc::channel();
-        let mut log = Logger::new(move |line| lines.send(line).unwrap(), SystemTime::now, false, Level::Info);
+        let log = Logger::new(move |line| lines.send(line).unwrap(), SystemTime::now, false, Level::Info);
         for now in [0; 25].into_iter().chain([NS_PER_LINE]) {
             log.limited(now, Level::Info, "event", "", Vec::new);
         }

@@ -40,7 +40,7 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
     let secrets = Vec::from_iter((control >= 0x80).then(|| Secret::new("fuzzer", SECRET.as_bytes()).unwrap()));
     let (guard, mut reader) = (Guard::new(&secrets, "machine"), Reader::default());
     let peer = Peer { address: "peer".into(), certified_name: None, may_be_rebound: true };
-    let mut log = Logger::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug);
+    let log = Logger::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug);
     let mut parts = data.chunks(1 + usize::from(control & 0x7F).pow(2));
     match parts.find_map(|part| reader.feed(part, &guard, &peer).transpose())? {
         Ok(request) => {
@@ -55,13 +55,19 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
 }
 
 fn call(request: Request, log: Logger) -> Response {
-    let mut core = MemoryDispatcher::new(Limits::default(), Vec::new(), log, 0, 0);
+    let mut core = MemoryDispatcher::new(Limits::default(), Vec::new(), log.clone(), 0, 0);
     add_client(&mut core);
     let (mut call, mut is_stop_asked) = (Call::new(request), false);
     for _ in 0..STEPS_MAX {
         core.end_turn(0);
-        let mut host =
-            Host { core: &mut core, now: 0, uptime_ns: 0, loop_lag_ns: 0, is_stop_asked: &mut is_stop_asked };
+        let mut host = Host {
+            core: &mut core,
+            log: &log,
+            now: 0,
+            uptime_ns: 0,
+            loop_lag_ns: 0,
+            is_stop_asked: &mut is_stop_asked,
+        };
         if let Progress::Done(response) = call.step(&mut host) {
             return response;
         }

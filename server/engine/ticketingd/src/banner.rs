@@ -60,7 +60,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         if let Some(cluster) = &settings.cluster {
             fields.extend([("slot", Value::plain(cluster.slot)), ("peers", Value::list(&peers))]);
         }
-        server.log().always(Level::Info, "started", "", fields);
+        server.log.always(Level::Info, "started", "", fields);
         return Ok(());
     }
     let clients = listen.iter().map(|address| match settings.tls.is_some() && !address.is_unix() {
@@ -90,7 +90,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         Some(_) => "has started, and will serve clients as soon as a majority of the nodes is running",
         None => "is ready",
     };
-    server.log().raw(format!("ticketingd {VERSION} {state}\n{}", joined(rows, "")));
+    server.log.raw(format!("ticketingd {VERSION} {state}\n{}", joined(rows, "")));
     Ok(())
 }
 

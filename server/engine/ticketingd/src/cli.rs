@@ -153,11 +153,11 @@ fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failur
     }
 }
 
-fn check(settings: &Settings, mut log: Logger) -> Result<(), Failure> {
+fn check(settings: &Settings, log: Logger) -> Result<(), Failure> {
     if let Some(path) = &settings.data_dir {
-        open_node::check(settings, path, &mut log)?;
+        open_node::check(settings, path, &log)?;
     }
-    log_tls_warnings(&mut Server::in_memory(settings, log)?, settings);
+    log_tls_warnings(&Server::in_memory(settings, log)?.log, settings);
     print("ticketingd would start")
 }
 
@@ -170,9 +170,9 @@ fn check_files(settings: &Settings) -> Result<(), Failure> {
     print("ticketingd accepts its settings and files")
 }
 
-fn log_tls_warnings(server: &mut Server<impl Core>, settings: &Settings) {
+fn log_tls_warnings(log: &Logger, settings: &Settings) {
     for warning in settings.tls_warnings.try_iter() {
-        server.log().always(Level::Warning, "settings", &warning, Vec::new());
+        log.always(Level::Warning, "settings", &warning, Vec::new());
     }
 }
 
@@ -229,13 +229,13 @@ fn health(given: &Given) -> Result<(), Failure> {
 fn serve<C: Core>(start: impl FnOnce() -> Result<Server<C>, Failure>, settings: &Settings) -> Result<(), Failure> {
     let (signals, server) = Signals::catch_during(start)?;
     let mut server = server?;
-    log_tls_warnings(&mut server, settings);
+    log_tls_warnings(&server.log, settings);
     let result = serve_until_drained(&mut server, settings, &signals);
     server.close();
     if let Some(path) = &settings.ready_file {
         _ = std::fs::remove_file(path);
     }
-    result.inspect(|()| server.log().always(Level::Info, "stopped", "", Vec::new()))
+    result.inspect(|()| server.log.always(Level::Info, "stopped", "", Vec::new()))
 }
 
 fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, signals: &Signals) -> Result<(), Failure> {
@@ -252,10 +252,10 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, sign
             server.reload();
         }
         server.turn()?;
-        log_tls_warnings(server, settings);
+        log_tls_warnings(&server.log, settings);
     }
     system::notify("STOPPING=1");
-    server.log().always(Level::Info, "draining", "", Vec::new());
+    server.log.always(Level::Info, "draining", "", Vec::new());
     server.hand_over()?;
     server.drain();
     let begun = Instant::now();

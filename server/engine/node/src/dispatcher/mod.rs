@@ -66,7 +66,7 @@ pub struct Dispatcher<S, M> {
     pub mode: M,
     pub limits: Limits,
     pub counters: Counters,
-    pub log: Logger,
+    pub(crate) log: Logger,
     pub is_draining: bool,
     /// The connections, until the driver removes them. A handle is a position in this slab.
     pub connections: Slab<Connection<S>>,

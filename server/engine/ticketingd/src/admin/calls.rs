@@ -4,7 +4,7 @@ use std::sync::mpsc::TryRecvError;
 
 use prost::Message;
 use ticketing_node::dispatcher::Mode;
-use ticketing_node::logger::{readable, Fields, Level, Value};
+use ticketing_node::logger::{readable, Fields, Level, Logger, Value};
 use ticketing_node::SECOND;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::Table;
@@ -28,6 +28,7 @@ const LOG_NOT_APPLIED: &str = "this server hasn't applied its log since it start
 /// The server that a call acts on, just after its core has ended a turn.
 pub struct Host<'a, C> {
     pub core: &'a mut C,
+    pub log: &'a Logger,
     pub now: u64,
     pub uptime_ns: u64,
     pub loop_lag_ns: u64,
@@ -96,10 +97,10 @@ impl Call {
         T::decode(self.request.message()?).map_err(|error| Code::InvalidArgument.because(error.to_string()))
     }
 
-    fn log(&self, host: &mut Host<impl Backend>, call: &str, more: Fields, reason: &str) {
+    fn log(&self, host: &Host<impl Backend>, call: &str, more: Fields, reason: &str) {
         let mut fields = vec![("call", Value::text(call)), ("caller", Value::text(&self.request.caller))];
         fields.extend(more.into_iter().chain((!reason.is_empty()).then(|| ("reason", Value::text(reason)))));
-        host.core.dispatcher().log.always(Level::Info, "admin_call", "", fields);
+        host.log.always(Level::Info, "admin_call", "", fields);
     }
 
     fn begin(&mut self, host: &mut Host<impl Backend>) -> Result<Progress, Refusal> {

@@ -57,6 +57,7 @@ const EVENTS_MAX: usize = 1024;
 
 pub struct Server<C> {
     pub core: C,
+    pub log: Logger,
     poll: Poll,
     events: Events,
     listeners: Vec<Listener>,
@@ -88,19 +89,24 @@ fn all_listeners<'a>(
 impl Server<MemoryDispatcher<Socket>> {
     pub fn in_memory(settings: &Settings, log: Logger) -> Result<Self, Failure> {
         let secrets = settings.access.secrets.clone();
-        Server::start(settings, |_| Ok(Dispatcher::new(settings.limits, secrets, log, system::unix_ms(), clock_ns())))
+        let core = |_| Ok(Dispatcher::new(settings.limits, secrets, log.clone(), system::unix_ms(), clock_ns()));
+        Server::start(settings, log.clone(), core)
     }
 }
 
 impl Server<NodeDriver> {
     pub fn on_disk(settings: &Settings, path: &Path, log: Logger) -> Result<Self, Failure> {
-        Server::start(settings, |waker| NodeDriver::open(settings, path, log, waker))
+        Server::start(settings, log.clone(), |waker| NodeDriver::open(settings, path, log, waker))
     }
 }
 
 impl<C: Core> Server<C> {
     /// Load the TLS files, create the core, and listen on all addresses.
-    fn start(settings: &Settings, core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>) -> Result<Self, Failure> {
+    fn start(
+        settings: &Settings,
+        log: Logger,
+        core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>,
+    ) -> Result<Self, Failure> {
         let (mut pems, mut expiries) = (Vec::new(), Vec::new());
         let mut load = |name, files: &Option<TlsFiles>| -> Result<_, Failure> {
             let Some(files) = files else { return Ok(None) };
@@ -126,7 +132,7 @@ impl<C: Core> Server<C> {
         }
         let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
         let mut listeners = bind("--listen", &settings.listen)?;
-        let mut web = Web::new(settings, &core);
+        let mut web = Web::new(settings, &core, log.clone());
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen)?;
         web.process.expiries = expiries;
         if let Some((peers, cluster)) = core.peers_mut().zip(settings.cluster.as_ref()) {
@@ -134,9 +140,8 @@ impl<C: Core> Server<C> {
             peers.own_console = console::announced(listening, cluster);
             peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
         }
-        let admin =
-            (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls).map(Box::new));
-        let mut admin = admin.transpose()?;
+        let admin = (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls, log.clone()));
+        let mut admin = admin.transpose()?.map(Box::new);
         for listener in all_listeners(&mut listeners, &mut web, &mut admin) {
             poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
         }
@@ -145,6 +150,7 @@ impl<C: Core> Server<C> {
         let now = clock_ns();
         Ok(Server {
             core,
+            log,
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             listeners,
@@ -172,10 +178,6 @@ impl<C: Core> Server<C> {
 
     pub fn peer_addresses(&self) -> Vec<Address> {
         self.peer_addresses.clone()
-    }
-
-    pub fn log(&mut self) -> &mut Logger {
-        &mut self.core.dispatcher().log
     }
 
     pub fn has_connections(&self) -> bool {

@@ -31,7 +31,7 @@ impl<C: Core> Server<C> {
                     Err(error) => format!("no client can be accepted: {}", ticketing_node::explain(&error)),
                 };
                 let fields = || vec![("resource", Value::text("files"))];
-                self.log().limited(now, Level::Warning, "limit_reached", &problem, fields);
+                self.log.limited(now, Level::Warning, "limit_reached", &problem, fields);
             }
         }
     }

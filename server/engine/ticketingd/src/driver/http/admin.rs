@@ -116,18 +116,20 @@ pub struct Admin {
     pub guard: Guard,
     pub tls: Option<Arc<Configs>>,
     pub is_stop_asked: bool,
+    log: Logger,
     callers: VecDeque<Caller>,
     next_number: u32,
     started_ns: u64,
 }
 
 impl Admin {
-    pub fn listen(settings: &AdminSettings, tls: Option<Arc<Configs>>) -> Result<Self, Failure> {
+    pub fn listen(settings: &AdminSettings, tls: Option<Arc<Configs>>, log: Logger) -> Result<Self, Failure> {
         Ok(Admin {
             listeners: Listener::bind_all_private("--admin-listen", &settings.listen)?,
             guard: Guard::new(&settings.secrets, &machine_name()),
             tls,
             is_stop_asked: false,
+            log,
             callers: VecDeque::new(),
             next_number: 0,
             started_ns: clock_ns(),
@@ -151,7 +153,7 @@ impl Admin {
 
     /// Do a bounded amount of work, and return when to call again. The core must have ended its turn.
     pub fn turn(&mut self, registry: &Registry, core: &mut impl Core, loop_lag_ns: u64, now: u64) -> u64 {
-        let mut due_ns = self.accept(registry, &mut core.dispatcher().log, now);
+        let mut due_ns = self.accept(registry, now);
         if self.callers.is_empty() {
             return due_ns;
         }
@@ -175,7 +177,7 @@ impl Admin {
         due_ns
     }
 
-    fn accept(&mut self, registry: &Registry, log: &mut Logger, now: u64) -> u64 {
+    fn accept(&mut self, registry: &Registry, now: u64) -> u64 {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
                 let Ok(Some(accepted)) = self.listeners[place].accept() else { break };
@@ -186,7 +188,7 @@ impl Admin {
                 } else {
                     let resource = if accepted.fits { "admin_connections" } else { "files" };
                     let fields = || vec![("resource", Value::text(resource))];
-                    log.limited(now, Level::Warning, "limit_reached", "an admin connection was closed", fields);
+                    self.log.limited(now, Level::Warning, "limit_reached", "an admin connection was closed", fields);
                 }
             }
         }
@@ -223,7 +225,7 @@ impl Admin {
         now: u64,
     ) -> Option<u64> {
         if caller.socket.may_have_input() {
-            self.read(caller, &mut core.dispatcher().log, now);
+            self.read(caller, now);
         }
         caller.step = match std::mem::replace(&mut caller.step, Step::Closing) {
             Step::Queued(request) if Lane::of(request.method).is_none_or(|lane| self.has_place(lane)) => {
@@ -234,7 +236,8 @@ impl Admin {
         };
         if let Step::Running(call) = &mut caller.step {
             let uptime_ns = now.saturating_sub(self.started_ns);
-            match call.step(&mut Host { core, now, uptime_ns, loop_lag_ns, is_stop_asked: &mut self.is_stop_asked }) {
+            let Admin { log, is_stop_asked, .. } = self;
+            match call.step(&mut Host { core, log, now, uptime_ns, loop_lag_ns, is_stop_asked }) {
                 Progress::Pending(due_ns) => return Some(due_ns),
                 Progress::Done(response) => {
                     (caller.step, caller.until_ns) = (Step::Writing(response), now + TIMEOUT_NS)
@@ -256,11 +259,12 @@ impl Admin {
     }
 
     /// Read once. Input after the request is discarded.
-    fn read(&self, caller: &mut Caller, log: &mut Logger, now: u64) {
+    fn read(&self, caller: &mut Caller, now: u64) {
         let mut buffer = [0; READ_BYTES];
         let bytes = caller.socket.read(&mut buffer).unwrap_or_else(|error| {
             let text = explain(&error).replace("--tls-", "--admin-tls-");
-            log.limited(now, Level::Warning, "tls_failed", &text, || vec![("peer", Value::text(&caller.peer.address))]);
+            let fields = || vec![("peer", Value::text(&caller.peer.address))];
+            self.log.limited(now, Level::Warning, "tls_failed", &text, fields);
             (caller.step, caller.lane) = (Step::Closing, None);
             0
         });
@@ -274,7 +278,7 @@ impl Admin {
             Ok(Some(request)) => (caller.step, caller.until_ns) = (Step::Queued(request), now + QUEUED_NS),
             Err(denial) => {
                 let Denial { response, text, fields } = *denial;
-                log.limited(now, Level::Warning, "admin_denied", &text, || fields);
+                self.log.limited(now, Level::Warning, "admin_denied", &text, || fields);
                 caller.step = Step::Writing(response);
             }
         }

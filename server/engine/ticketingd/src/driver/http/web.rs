@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use mio::event::Event;
 use mio::Registry;
-use ticketing_node::logger::{Bucket, Level, Value};
+use ticketing_node::logger::{Bucket, Level, Logger, Value};
 use ticketing_node::SECOND;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
@@ -84,6 +84,7 @@ pub struct Web {
     /// Whether an operator has shut the server down in the console.
     pub is_stop_asked: bool,
     console: Option<Box<Console>>,
+    log: Logger,
     started_ns: u64,
     visitors: VecDeque<Visitor>,
     next_number: u32,
@@ -93,7 +94,7 @@ pub struct Web {
 }
 
 impl Web {
-    pub fn new(settings: &Settings, core: &impl Core) -> Self {
+    pub fn new(settings: &Settings, core: &impl Core, log: Logger) -> Self {
         let (status, admins) = (&settings.status, &settings.admin.secrets);
         let mut guard = Guard::new(status.token.as_slice(), &machine_name());
         guard.host_names.extend_from_slice(&status.hosts);
@@ -102,14 +103,15 @@ impl Web {
             console: status.has_console.then(|| Guard::new(admins, "")),
         };
         let console = status.has_console.then(|| Box::new(Console::new(core, !admins.is_empty())));
-        Web { guards, console, started_ns: system::clock_ns(), ..Web::default() }
+        Web { guards, console, log, started_ns: system::clock_ns(), ..Web::default() }
     }
 
     /// Return the console if it is on, and the server as its queries and actions see it.
     fn console<'a, C>(&'a mut self, core: &'a mut C, now: u64) -> Option<(&'a mut Console, Host<'a, C>)> {
         let console = self.console.as_deref_mut()?;
         let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
-        Some((console, Host { core, now, uptime_ns, loop_lag_ns, is_stop_asked: &mut self.is_stop_asked }))
+        let (log, is_stop_asked) = (&self.log, &mut self.is_stop_asked);
+        Some((console, Host { core, log, now, uptime_ns, loop_lag_ns, is_stop_asked }))
     }
 
     pub fn on_event(&mut self, number: u32, event: &Event) {
@@ -217,7 +219,7 @@ impl Web {
                 let text = self.metrics.get(now, || metrics::render(core, &self.process, &system::usage(), now));
                 request.response(OK, metrics::CONTENT_TYPE, text)
             }
-            Page::Guarded(page, asker) => match (*page, self.admit(*page, asker, socket, core, now)) {
+            Page::Guarded(page, asker) => match (*page, self.admit(*page, asker, socket, now)) {
                 (_, Err(denial)) => request.response(denial.status, TEXT, &denial.text),
                 (Guarded::Status, _) => {
                     let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
@@ -238,14 +240,7 @@ impl Web {
     }
 
     /// Check whether a request may have a page, and log a suspicious one. Return the name of an action's secret.
-    fn admit(
-        &self,
-        page: Guarded,
-        asker: &Asker,
-        socket: &Socket,
-        core: &mut impl Core,
-        now: u64,
-    ) -> Result<String, Denial> {
+    fn admit(&self, page: Guarded, asker: &Asker, socket: &Socket, now: u64) -> Result<String, Denial> {
         let own_address = socket.options().local_addr().ok().and_then(|address| address.as_socket());
         let is_local = own_address.is_some_and(|address| address.ip().to_canonical().is_loopback());
         self.guards.admit(page, asker, is_local).map(String::from).inspect_err(|denial| {
@@ -253,7 +248,7 @@ impl Web {
             let fields = || {
                 vec![("path", Value::text(&asker.path)), ("host", Value::Text(asker.host.clone().unwrap_or_default()))]
             };
-            core.dispatcher().log.limited(now, Level::Warning, event, "", fields);
+            self.log.limited(now, Level::Warning, event, "", fields);
         })
     }
 }

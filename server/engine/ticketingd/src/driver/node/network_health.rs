@@ -93,7 +93,7 @@ pub struct NetworkHealth {
 
 impl NetworkHealth {
     /// Log what is wrong, and repeat it once a minute. Call this about once a second.
-    pub fn check(&mut self, found: Findings, log: &mut Logger, now: u64) {
+    pub fn check(&mut self, found: Findings, log: &Logger, now: u64) {
         let mut warn = |event, text: String, fields: Fields| log.limited(now, Level::Warning, event, &text, || fields);
         let far = found.clocks.into_iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > SKEW_MS);
         let before = std::mem::take(&mut self.skewed);
@@ -160,7 +160,7 @@ mod tests {
             let (clocks, round_trips_ns, cut_off, setback, timing) = Default::default();
             let mut found = Findings { clocks, round_trips_ns, cut_off, setback, timing, extra_ns: 0 };
             change(second, &mut found);
-            health.check(found, &mut log, second * SECOND);
+            health.check(found, &log, second * SECOND);
             all.extend(written.try_iter().map(|line| (second, line.split_once(" warning ").unwrap().1.into())));
         }
         all

@@ -47,6 +47,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct NodeDriver {
     node: ClusterNode<Socket>,
     counts: NodeCounts,
+    log: Logger,
     is_new: bool,
     interpreter: Interpreter,
     io: RealIo,
@@ -71,14 +72,14 @@ impl NodeDriver {
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
         let disk::Locked { directory, is_gone, space } = lock(path).map_err(|error| failure(path, error))?;
-        let health = NodeHealth::new(directory.label().into());
-        let OpenedNode { store, mut node, is_new } =
-            open_node(settings, directory, log).map_err(|error| failure(path, error))?;
+        let health = NodeHealth::new(directory.label().into(), log.clone());
+        let OpenedNode { store, node, is_new } =
+            open_node(settings, directory, log.clone()).map_err(|error| failure(path, error))?;
         for note in &store.notes {
-            node.serving.log.always(Level::Warning, "data_dir", note, health.path_field());
+            log.always(Level::Warning, "data_dir", note, health.path_field());
         }
         if is_new {
-            health.log_new_directory(&mut node);
+            health.log_new_directory(&node);
         }
         let wal_bytes = store.reader().wal_bytes().map_err(|error| failure(path, error.into()))?;
         let counts = NodeCounts::new(wal_bytes, space.left());
@@ -91,6 +92,7 @@ impl NodeDriver {
         Ok(NodeDriver {
             node,
             counts,
+            log,
             is_new,
             interpreter: Interpreter::default(),
             io: RealIo::new(writer, reader, inbox)?,
@@ -109,8 +111,8 @@ impl NodeDriver {
         self.io.peers.as_ref()
     }
 
-    fn fail(&mut self, code: u8, reason: &str) -> Failure {
-        self.node.serving.log.always(Level::Error, if code == EXIT_DISK { "disk" } else { "stop" }, reason, Vec::new());
+    fn fail(&self, code: u8, reason: &str) -> Failure {
+        self.log.always(Level::Error, if code == EXIT_DISK { "disk" } else { "stop" }, reason, Vec::new());
         Failure::Logged(code)
     }
 
@@ -118,12 +120,12 @@ impl NodeDriver {
         match event {
             writer::Event::Synced(number, took) => {
                 self.counts.fsyncs.add(took.as_nanos() as u64);
-                self.health.synced(&mut self.node, took.as_nanos() as u64, now);
+                self.health.synced(took.as_nanos() as u64, now);
                 self.interpreter.synced(number, &mut self.io);
                 self.node.synced(number, now);
             }
             writer::Event::Full(shortage) => {
-                let cause = self.health.full(&mut self.node, shortage.as_deref(), now);
+                let cause = self.health.full(&self.node, shortage.as_deref(), now);
                 self.node.disk_full(shortage.is_some(), &cause, now);
             }
             writer::Event::SnapshotWritten(snapshot, written) => {
@@ -158,7 +160,7 @@ impl NodeDriver {
             Ok(size) => {
                 self.counts.snapshots.add(now.saturating_sub(begun_ns));
                 let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(size))];
-                self.node.serving.log.limited(now, Level::Info, "snapshot", "", fields);
+                self.log.limited(now, Level::Info, "snapshot", "", fields);
                 memory::trim();
             }
             Err(error) => {
@@ -168,14 +170,14 @@ impl NodeDriver {
         }
     }
 
-    fn log_snapshot_failure(&mut self, level: Level, index: u64, text: &str, now: u64) {
-        self.node.serving.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
+    fn log_snapshot_failure(&self, level: Level, index: u64, text: &str, now: u64) {
+        self.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
     }
 
     fn on_event(&mut self, event: Event, now: u64) -> Result<(), Failure> {
         match event {
             Event::Writer(event) => return self.on_writer_event(event, now),
-            Event::EntriesDelayed(error) => self.health.replay_waits(&mut self.node, &error, now),
+            Event::EntriesDelayed(error) => self.health.replay_waits(&error, now),
             Event::EntriesRead(first, result) => {
                 self.health.replay_shortage = None;
                 self.node.entries_read(first, result);
@@ -253,7 +255,7 @@ impl NodeDriver {
             return Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())));
         } else if writer::is_temporary(&error) || first > self.node.replica().index {
             // A snapshot can replace only applied entries, and a restarted leader may have applied none yet.
-            self.node.serving.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
+            self.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
             self.health.not_sent(&problem, now);
         } else {
             self.node.log_unreadable(first, &problem);
@@ -268,14 +270,14 @@ impl NodeDriver {
         if std::mem::replace(&mut self.last_leader, (leader, raft.term)) != self.last_leader {
             self.counts.leader_changes += 1;
             if raft.is_leader() {
-                self.health.log_pause(&mut self.node, now);
+                self.health.log_pause(&self.node, now);
             }
         }
     }
 
     /// Note what the last turn has changed. Return whether another one must follow at once.
     fn after_turn(&mut self, now: u64) -> bool {
-        self.health.check(&mut self.node, self.io.peers.as_ref(), now);
+        self.health.check(&self.node, self.io.peers.as_ref(), now);
         self.see_leader(now);
         self.space.reserve(self.node.reserved_bytes());
         if !self.has_replayed && self.last_leader.1 > 0 && self.node.replica().term == self.last_leader.1 {
@@ -284,7 +286,7 @@ impl NodeDriver {
         }
         if let Some((index, file)) = self.io.installed.take().filter(|&(index, _)| index > 1) {
             let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(file.len()))];
-            self.node.serving.log.limited(now, Level::Info, "snapshot_installed", "", fields);
+            self.log.limited(now, Level::Info, "snapshot_installed", "", fields);
             // This has cancelled any snapshot that the node was making.
             self.snapshot_waiters.deliver(index, &file);
             self.io.snapshot_begun_ns = None;
@@ -394,7 +396,7 @@ impl Core for NodeDriver {
     ) -> io::Result<()> {
         let RealIo { inbox, reader, reading, .. } = &self.io;
         let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
-        self.io.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing)?);
+        self.io.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?);
         Ok(())
     }
 
@@ -443,7 +445,7 @@ impl Core for NodeDriver {
         }
         if !self.io.writer.close(CLOSE_TIMEOUT) {
             let text = format!("{}: a write has hung for {} s", self.health.path, CLOSE_TIMEOUT.as_secs());
-            self.node.serving.log.always(Level::Error, "disk", &text, Vec::new());
+            self.log.always(Level::Error, "disk", &text, Vec::new());
         }
     }
 

@@ -9,7 +9,7 @@ use ticketing_node::cluster::no_leader;
 use ticketing_node::cluster::node::ClusterNode;
 use ticketing_node::cluster::serving::DISK_FULL;
 use ticketing_node::cluster::status::leader_slot;
-use ticketing_node::logger::{Fields, Level, Value};
+use ticketing_node::logger::{Fields, Level, Logger, Value};
 use ticketing_node::storage::directory::START_EMPTY;
 use ticketing_node::storage::store::is_full;
 use ticketing_node::{explain, SECOND};
@@ -54,6 +54,7 @@ pub struct NodeHealth {
     /// Until this time, writes may have waited for space or descriptors, which doesn't make the disk slow.
     short_until_ns: u64,
     gone: Option<Gone>,
+    log: Logger,
     network: NetworkHealth,
     /// When the cluster is checked next.
     check_at_ns: Option<u64>,
@@ -75,8 +76,8 @@ pub fn is_restore_pause(node: &Node) -> bool {
 }
 
 impl NodeHealth {
-    pub fn new(path: String) -> Self {
-        NodeHealth { path, ..NodeHealth::default() }
+    pub fn new(path: String, log: Logger) -> Self {
+        NodeHealth { path, log, ..NodeHealth::default() }
     }
 
     pub fn path_field(&self) -> Fields {
@@ -129,18 +130,18 @@ impl NodeHealth {
     }
 
     /// Warn that the node has started without data, which may be a mistake.
-    pub fn log_new_directory(&self, node: &mut Node) {
+    pub fn log_new_directory(&self, node: &Node) {
         let what = if node.settings.is_durable_alone {
             "this server knows no older tickets"
         } else {
             "this node joins its cluster, or founds a new one if all nodes are empty"
         };
         let text = format!("the data directory is new, so {what}; if you expected data, check --data-dir");
-        node.serving.log.always(Level::Warning, "new_data_dir", &text, self.path_field());
+        self.log.always(Level::Warning, "new_data_dir", &text, self.path_field());
     }
 
     /// Warn if grants are paused.
-    pub fn log_pause(&self, node: &mut Node, now: u64) {
+    pub fn log_pause(&self, node: &Node, now: u64) {
         let left_ns = grants_held_ns(node, now);
         if left_ns > 0 {
             let since = if is_restore_pause(node) { "the restore or recovery" } else { "the data was created" };
@@ -149,16 +150,16 @@ impl NodeHealth {
                  less, stop all nodes and run `ticketingd admin recover` with a shorter --restart-grace",
                 left_ns as f64 / 1e9
             );
-            node.serving.log.always(Level::Warning, "grants_held", &text, vec![("left_s", Value::seconds(left_ns))]);
+            self.log.always(Level::Warning, "grants_held", &text, vec![("left_s", Value::seconds(left_ns))]);
         }
     }
 
     /// Record that the replay of the log waits for a descriptor.
-    pub fn replay_waits(&mut self, node: &mut Node, error: &io::Error, now: u64) {
+    pub fn replay_waits(&mut self, error: &io::Error, now: u64) {
         let text = format!("the log can't be read: {}", explain(error));
         if self.replay_shortage.replace(text.clone()).is_none() {
             let fields = || vec![("resource", Value::text("files"))];
-            node.serving.log.limited(now, Level::Warning, "limit_reached", &text, fields);
+            self.log.limited(now, Level::Warning, "limit_reached", &text, fields);
         }
     }
 
@@ -192,16 +193,16 @@ impl NodeHealth {
     }
 
     /// Record how long a write took.
-    pub fn synced(&mut self, node: &mut Node, took_ns: u64, now: u64) {
+    pub fn synced(&mut self, took_ns: u64, now: u64) {
         let took_ns = self.due_to_disk(took_ns, now);
         if took_ns >= SLOW_SYNC_NS {
             (self.slow_ns, self.slow_until_ns) = (took_ns, now + SLOW_FOR_NS);
-            self.log_slow_disk(node, took_ns, &format!("took {:.1} s to sync", took_ns as f64 / 1e9), now);
+            self.log_slow_disk(took_ns, &format!("took {:.1} s to sync", took_ns as f64 / 1e9), now);
         }
     }
 
     /// Log that the log can't grow because of an error, or that it can. Return the cause.
-    pub fn full(&mut self, node: &mut Node, shortage: Option<&io::Error>, now: u64) -> String {
+    pub fn full(&mut self, node: &Node, shortage: Option<&io::Error>, now: u64) -> String {
         self.short_until_ns = shortage.map_or(now, |_| u64::MAX);
         let (mut cause, mut level) = (DISK_FULL.into(), Level::Error);
         let text = match shortage {
@@ -218,24 +219,24 @@ impl NodeHealth {
                 if was_full { "there is disk space for the log again" } else { "the log can grow again" }.into()
             }
         };
-        node.serving.log.limited(now, level, "disk_full", &text, || vec![("full", Value::plain(shortage.is_some()))]);
+        self.log.limited(now, level, "disk_full", &text, || vec![("full", Value::plain(shortage.is_some()))]);
         cause
     }
 
     /// Look at the node after a turn.
-    pub fn check(&mut self, node: &mut Node, peers: Option<&Peers>, now: u64) {
+    pub fn check(&mut self, node: &Node, peers: Option<&Peers>, now: u64) {
         self.check_disk(node, now);
         let due_ns = *self.check_at_ns.get_or_insert(now + SECOND);
         let Some(peers) = peers.filter(|_| now >= due_ns) else { return };
         // The checks are counted, so those that a stall has missed must not follow at once.
         self.check_at_ns = Some((due_ns + SECOND).max(now + SECOND / 2));
         self.check_reverted(node, now);
-        self.network.check(Findings::of(peers, node.raft()), &mut node.serving.log, now);
+        self.network.check(Findings::of(peers, node.raft()), &self.log, now);
         self.check_readiness(node, peers, now);
     }
 
     /// Log why the node has not been ready for a while, and again whenever the reason changes.
-    fn check_readiness(&mut self, node: &mut Node, peers: &Peers, now: u64) {
+    fn check_readiness(&mut self, node: &Node, peers: &Peers, now: u64) {
         let Some(reason) = self.not_ready(node, Some(peers), now) else {
             (self.not_ready_checks, self.logged_reason) = (0, String::new());
             return;
@@ -243,12 +244,12 @@ impl NodeHealth {
         self.not_ready_checks += 1;
         if self.not_ready_checks >= NOT_READY_S && reason != self.logged_reason {
             let event = if leader_slot(node.raft()).is_some() { "not_ready" } else { "no_leader" };
-            node.serving.log.limited(now, Level::Warning, event, &reason, Vec::new);
+            self.log.limited(now, Level::Warning, event, &reason, Vec::new);
             self.logged_reason = reason;
         }
     }
 
-    fn check_reverted(&mut self, node: &mut Node, now: u64) {
+    fn check_reverted(&mut self, node: &Node, now: u64) {
         let reverted = node.raft().peers().iter().filter(|peer| peer.is_reverted).map(|peer| peer.node_id);
         for node_id in Vec::from_iter(reverted.filter(|&node_id| self.logged_reverted.insert(node_id))) {
             let text = format!(
@@ -256,16 +257,16 @@ impl NodeHealth {
                  following is about that node, not this one. {START_EMPTY}"
             );
             let slot = node.raft().configuration().slot_of(node_id).map_or(Value::Null, Value::plain);
-            node.serving.log.limited(now, Level::Error, "peer_reverted", &text, || vec![("slot", slot)]);
+            self.log.limited(now, Level::Error, "peer_reverted", &text, || vec![("slot", slot)]);
         }
     }
 
-    fn check_disk(&mut self, node: &mut Node, now: u64) {
+    fn check_disk(&mut self, node: &Node, now: u64) {
         let (raft, waited_ns) = (node.raft(), self.due_to_disk(node.raft().saves.waited_ns(now), now));
         match &mut self.gone {
             None if waited_ns >= raft.timing.sync_hangs_ns => {
                 let what = format!("has not finished a write after {:.1} s", waited_ns as f64 / 1e9);
-                self.log_slow_disk(node, waited_ns, &what, now);
+                self.log_slow_disk(waited_ns, &what, now);
             }
             Some(gone) if !gone.is_logged && node.replica().index >= raft.commit => {
                 let table = &node.replica().table;
@@ -276,22 +277,17 @@ impl NodeHealth {
                 }
                 gone.is_logged = true;
                 let restart_at_ns = gone.restart_at_ns;
-                node.serving.log.always(
-                    Level::Error,
-                    "data_dir_gone",
-                    &self.gone_text(restart_at_ns, now),
-                    self.path_field(),
-                );
+                self.log.always(Level::Error, "data_dir_gone", &self.gone_text(restart_at_ns, now), self.path_field());
             }
             _ => {}
         }
     }
 
-    fn log_slow_disk(&mut self, node: &mut Node, took_ns: u64, what: &str, now: u64) {
+    fn log_slow_disk(&mut self, took_ns: u64, what: &str, now: u64) {
         if now >= self.log_slow_from_ns {
             self.log_slow_from_ns = now + SLOW_AGAIN_NS;
             let text = format!("the disk of {} {what}; give --data-dir a faster or dedicated disk", self.path);
-            node.serving.log.always(Level::Warning, "slow_disk", &text, vec![("sync_s", Value::seconds(took_ns))]);
+            self.log.always(Level::Warning, "slow_disk", &text, vec![("sync_s", Value::seconds(took_ns))]);
         }
     }
 }

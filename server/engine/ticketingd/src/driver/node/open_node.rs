@@ -158,7 +158,7 @@ fn check_place(cluster: Option<&ClusterSettings>, label: &str, own: u64, stored:
 }
 
 /// Test whether a node would start from this directory, without creating or changing anything.
-pub fn check(settings: &Settings, path: &Path, log: &mut Logger) -> Result<(), Failure> {
+pub fn check(settings: &Settings, path: &Path, log: &Logger) -> Result<(), Failure> {
     if let Some(obstacle) = directory_obstacle(path) {
         let start = format!("data directory {} can't be used", path.display());
         if path.join(IDENTITY_FILE).exists() {

@@ -77,7 +77,7 @@ impl<T> Task<T> {
 }
 
 /// Start the thread that writes to standard error. Return a function that queues a line or drops it.
-pub fn start_log() -> io::Result<impl FnMut(String)> {
+pub fn start_log() -> io::Result<impl Fn(String)> {
     let (lines, queued) = sync_channel::<Line>(QUEUED_LINES_MAX);
     let dropped = Arc::new(AtomicU64::new(0));
     let counter = dropped.clone();

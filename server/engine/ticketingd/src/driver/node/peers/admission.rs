@@ -1,7 +1,7 @@
 //! Decides which authenticated connections become a pair, and refuses peers that don't fit.
 
 use ticketing_node::formats_gen::{ANY_SLOT, CHANNEL_CONTROL, CHANNEL_RELAY, COPIED_TERM};
-use ticketing_node::logger::Value;
+use ticketing_node::logger::{Logger, Value};
 use ticketing_node::peers::frames;
 use ticketing_node::peers::hello::{Card, PeerRefused, OTHER_CLUSTER};
 use ticketing_node::raft::messages::{Body, Message};
@@ -17,23 +17,23 @@ pub const DIAL_AGAIN: &str = "an earlier process of the peer was still connected
 const CONNECTED_AGAIN: &str = "the peer connected again";
 
 /// Close a connection that can't go on, and log why.
-pub fn give_up(node: &mut Node, channel: &mut Channel, trouble: Trouble, now: u64) {
+pub fn give_up(node: &mut Node, log: &Logger, channel: &mut Channel, trouble: Trouble, now: u64) {
     match trouble {
         Trouble::Bad(bad) => {
-            event(node, "peer_bad_frame", &channel.address, &bad.0, None, now);
+            event(log, "peer_bad_frame", &channel.address, &bad.0, None, now);
             channel.close(&bad.0);
         }
         Trouble::Refused(refused) => {
             channel.was_refused = true;
             channel.write(|out| out.extend(&refused.last_bytes));
             channel.close(&refused.text);
-            log_refusal(node, &channel.address, &refused, channel.handshake.peer.as_ref(), now);
+            log_refusal(node, log, &channel.address, &refused, channel.handshake.peer.as_ref(), now);
         }
     }
 }
 
-fn log_refusal(node: &mut Node, address: &str, refused: &PeerRefused, peer: Option<&Card>, now: u64) {
-    event(node, "peer_refused", address, &refused.text, Some(("reason", Value::text(refused.reason))), now);
+fn log_refusal(node: &mut Node, log: &Logger, address: &str, refused: &PeerRefused, peer: Option<&Card>, now: u64) {
+    event(log, "peer_refused", address, &refused.text, Some(("reason", Value::text(refused.reason))), now);
     if let (OTHER_CLUSTER, Some(peer)) = (refused.reason, peer) {
         node.met_other_cluster(&peer.hello);
     }
@@ -85,10 +85,10 @@ impl Peers {
 
     fn admit(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
         let (slot, own) = (pair.card.hello.slot, card(node, self.run, ANY_SLOT));
-        if check_identity(node, &own, &mut pair, now) {
+        if check_identity(node, &self.log, &own, &mut pair, now) {
             self.dialers.iter_mut().filter(|dialer| dialer.slot == slot).for_each(|dialer| dialer.reached());
-            event(node, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
-            self.warn_of_version_3(node, &pair, now);
+            event(&self.log, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
+            self.warn_of_version_3(&pair, now);
             let presented = &pair.channels[CONTROL].handshake.own.hello;
             if (&presented.cluster_id, presented.is_empty) != (&own.hello.cluster_id, own.hello.is_empty) {
                 // This node's identity has changed during the handshake.
@@ -102,7 +102,7 @@ impl Peers {
         }
     }
 
-    fn warn_of_version_3(&mut self, node: &mut Node, pair: &Pair, now: u64) {
+    fn warn_of_version_3(&mut self, pair: &Pair, now: u64) {
         let (slot, run) = (pair.card.hello.slot, pair.card.run);
         let fact = match pair.card.serves_version_3 {
             Some(false) => return,
@@ -114,7 +114,7 @@ impl Peers {
             "the node in slot {slot} {fact}. ticketingd has no protocol version 3, so such clients get no lock while \
              it leads; if you have any, run ticketing-server on all nodes"
         );
-        event(node, "version_3_peer", pair.address(), &text, Some(("slot", Value::plain(slot))), now);
+        event(&self.log, "version_3_peer", pair.address(), &text, Some(("slot", Value::plain(slot))), now);
     }
 
     /// Handle a connection for a slot in which another process has just been heard.
@@ -132,17 +132,17 @@ impl Peers {
             old.measure(to_majority_ns);
             return channel.deadline = (now + u64::from(LIVE_BEATS) * BEAT_NS, DIAL_AGAIN.into());
         };
-        give_up(node, channel, Trouble::Refused(PeerRefused::told("double", text)), now);
+        give_up(node, &self.log, channel, Trouble::Refused(PeerRefused::told("double", text)), now);
     }
 
     /// Record a peer's answer to a handshake or an echo. Return true if the peer is a copy. Nobody can tell the
     /// original from the copy, so all its processes are then told to stop.
-    pub(super) fn answered(&mut self, node: &mut Node, said: &Card, address: &str, asked_ns: u64, now: u64) -> bool {
+    pub(super) fn answered(&mut self, node: &Node, said: &Card, address: &str, asked_ns: u64, now: u64) -> bool {
         if !self.copies.answered(said, asked_ns, now) {
             return false;
         }
         let text = format!("{}; both are told to stop, so replace the node", two_processes(said));
-        event(node, "peer_refused", address, &text, Some(("reason", Value::text("double"))), now);
+        event(&self.log, "peer_refused", address, &text, Some(("reason", Value::text("double"))), now);
         let to = said.hello.node_id;
         let order = Message { sender: node.settings.node_id, to, term: COPIED_TERM, body: Body::Reverted };
         for waiting in self.loose.iter_mut().filter(|channel| channel.is_waiting(to)) {
@@ -159,9 +159,9 @@ impl Peers {
 }
 
 /// End a pair if its peer now belongs to another cluster, or has become too old. Return whether it goes on.
-pub fn check_identity(node: &mut Node, own: &Card, pair: &mut Pair, now: u64) -> bool {
+pub fn check_identity(node: &mut Node, log: &Logger, own: &Card, pair: &mut Pair, now: u64) -> bool {
     let Some(refused) = own.refusal(&pair.card) else { return true };
-    log_refusal(node, pair.address(), &refused, Some(&pair.card), now);
+    log_refusal(node, log, pair.address(), &refused, Some(&pair.card), now);
     pair.end(&refused.text);
     false
 }

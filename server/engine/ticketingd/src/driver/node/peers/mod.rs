@@ -23,7 +23,7 @@ use ticketing_node::cluster::node::ClusterNode;
 use ticketing_node::cluster::values::{File, Outgoing};
 use ticketing_node::dispatcher::Secret;
 use ticketing_node::formats_gen::ANY_SLOT;
-use ticketing_node::logger::{Level, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_node::peers::copies::Copies;
 use ticketing_node::peers::hello::{Card, SECRETS_DIFFER};
 use ticketing_node::peers::messages::PeerHello;
@@ -112,25 +112,17 @@ pub struct Peers {
     waker: Arc<Waker>,
     reader: Reader,
     reading: Worker,
+    log: Logger,
 }
 
 /// Log an event about the peer at `address`.
-fn event(
-    node: &mut Node,
-    name: &'static str,
-    address: &str,
-    text: &str,
-    field: Option<(&'static str, Value)>,
-    now: u64,
-) {
+fn event(log: &Logger, name: &'static str, address: &str, text: &str, field: Option<(&'static str, Value)>, now: u64) {
     let level = match &field {
         _ if name == "peer_up" => Level::Info,
         Some(("reason", Value::Text(reason))) if reason == b"double" => Level::Error,
         _ => Level::Warning,
     };
-    node.serving
-        .log
-        .limited(now, level, name, text, || [("peer", Value::text(address))].into_iter().chain(field).collect());
+    log.limited(now, level, name, text, || [("peer", Value::text(address))].into_iter().chain(field).collect());
 }
 
 impl Peers {
@@ -140,6 +132,7 @@ impl Peers {
         settings: &ClusterSettings,
         mut listeners: Vec<Listener>,
         Plumbing { registry, waker, reader, reading }: Plumbing,
+        log: Logger,
     ) -> std::io::Result<Self> {
         for listener in &mut listeners {
             registry.register(listener.source(), Source::Peer(LISTENERS).into(), Interest::READABLE)?;
@@ -171,6 +164,7 @@ impl Peers {
             waker,
             reader,
             reading,
+            log,
         };
         peers.use_secrets(&settings.secrets);
         Ok(peers)
@@ -320,7 +314,7 @@ impl Peers {
             let result = pair.channels[end].read(buffer);
             // A follower's promise to its leader runs from this time, so it must not lie before the read.
             let now = clock_ns();
-            result.unwrap_or_else(|trouble| give_up(node, &mut pair.channels[end], trouble, now));
+            result.unwrap_or_else(|trouble| give_up(node, &self.log, &mut pair.channels[end], trouble, now));
             self.take_news(node, slot, end, now);
         }
     }
@@ -330,7 +324,7 @@ impl Peers {
         while let Some(pair) = self.pairs.get_mut(&slot) {
             let node_id = pair.card.hello.node_id;
             match pair.next_news(end, now) {
-                Err(trouble) => return give_up(node, &mut pair.channels[end], trouble, now),
+                Err(trouble) => return give_up(node, &self.log, &mut pair.channels[end], trouble, now),
                 Ok(None) => {
                     if end == BULK && pair.channels[BULK].reader.is_inside_frame() {
                         node.receiving(node_id);
@@ -346,7 +340,7 @@ impl Peers {
                 }
                 Ok(Some(News::Identity)) => {
                     let own = card(node, self.run, ANY_SLOT);
-                    if check_identity(node, &own, pair, now) {
+                    if check_identity(node, &self.log, &own, pair, now) {
                         node.peer_up(&pair.card.hello, now);
                     }
                 }
@@ -375,7 +369,7 @@ impl Peers {
                 if matches!(&trouble, Trouble::Refused(refused) if refused.text.ends_with(SECRETS_DIFFER)) {
                     self.secrets_differ_until_ns = now + SECRETS_DIFFER_NS;
                 }
-                give_up(node, channel, trouble, now);
+                give_up(node, &self.log, channel, trouble, now);
             }
         }
         self.loose.iter_mut().filter(|it| it.number == number).for_each(Channel::see_end);
@@ -409,7 +403,7 @@ impl Peers {
         let identity = (own.hello.cluster_id.clone(), own.hello.is_empty);
         if std::mem::replace(&mut self.announced, identity) != self.announced {
             for pair in self.pairs.values_mut() {
-                if check_identity(node, &own, pair, now) {
+                if check_identity(node, &self.log, &own, pair, now) {
                     pair.send_identity(&own.hello);
                 }
             }

@@ -22,7 +22,7 @@ const HANDSHAKES_MAX: usize = 64;
 const ACCEPTS_PER_TURN: usize = 16;
 
 impl Peers {
-    pub(super) fn accept(&mut self, node: &mut Node, now: u64) {
+    pub(super) fn accept(&mut self, node: &Node, now: u64) {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
                 match self.listeners[place].accept() {
@@ -37,7 +37,7 @@ impl Peers {
                     Err(error) => {
                         let text = format!("no connection from a peer can be accepted: {}", explain(&error));
                         let fields = || vec![("resource", Value::text("files"))];
-                        node.serving.log.limited(now, Level::Warning, "limit_reached", &text, fields);
+                        self.log.limited(now, Level::Warning, "limit_reached", &text, fields);
                     }
                 }
             }
@@ -55,13 +55,13 @@ impl Peers {
         }
     }
 
-    pub(super) fn dial(&mut self, node: &mut Node, now: u64) {
+    pub(super) fn dial(&mut self, node: &Node, now: u64) {
         for place in 0..self.dialers.len() {
             while let Some(dialed) = self.dialers[place].poll(&self.registry, &self.waker, &mut self.numbers, now) {
                 let Dialer { slot, address, .. } = &self.dialers[place];
                 match dialed {
                     Dialed::Warning(name, text) => {
-                        event(node, name, address, &text, Some(("slot", Value::plain(slot))), now)
+                        event(&self.log, name, address, &text, Some(("slot", Value::plain(slot))), now)
                     }
                     Dialed::Streams(streams, until_ns) => {
                         if let Err(why) = self.open_dialed(node, place, streams, until_ns, now) {
@@ -126,7 +126,7 @@ impl Peers {
             let channel = self.loose.remove(place);
             let is_logged = !channel.handshake.is_dialer() && channel.socket.has_spoken();
             if let Some(why) = channel.tls_failure.as_ref().filter(|_| is_logged) {
-                event(node, "peer_refused", &channel.address, why, Some(("reason", Value::text("tls"))), now);
+                event(&self.log, "peer_refused", &channel.address, why, Some(("reason", Value::text("tls"))), now);
             }
             self.dial_again(&channel, channel.was_refused, now);
         }
@@ -135,14 +135,8 @@ impl Peers {
 
     pub(super) fn pair_ended(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
         let PeerHello { node_id, slot, .. } = pair.card.hello;
-        event(
-            node,
-            "peer_down",
-            pair.address(),
-            pair.ended().unwrap_or_default(),
-            Some(("slot", Value::plain(slot))),
-            now,
-        );
+        let why = pair.ended().unwrap_or_default();
+        event(&self.log, "peer_down", pair.address(), why, Some(("slot", Value::plain(slot))), now);
         node.peer_down(node_id);
         self.relays.peer_down(slot);
         self.unreadable = pair.unreadable.take().or(self.unreadable.take());

@@ -16,7 +16,7 @@ use mio::Interest;
 use ticketing_node::cluster::relaying::host_of;
 use ticketing_node::explain;
 use ticketing_node::formats_gen::CHANNEL_RELAY;
-use ticketing_node::logger::{Level, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_node::peers::relays::{is_greeted, relayed_client};
 use ticketing_table::constants_gen::{ROLE_FOLLOWER, ROLE_LEADER};
 use ticketing_table::table::MS;
@@ -94,9 +94,9 @@ impl Relays {
     }
 }
 
-fn log(node: &mut Node, event: &'static str, text: &str, dial: &Dial, now: u64) {
+fn log_dial(log: &Logger, event: &'static str, text: &str, dial: &Dial, now: u64) {
     let fields = || vec![("peer", Value::text(&dial.client.peer)), ("slot", Value::plain(dial.slot))];
-    node.serving.log.limited(now, Level::Info, event, text, fields);
+    log.limited(now, Level::Info, event, text, fields);
 }
 
 impl Peers {
@@ -143,7 +143,7 @@ impl Peers {
                 false => Err(format!("the leader has sent no greeting within {} s", DIAL_NS as f64 / 1e9)),
             };
             match result {
-                Ok(true) => self.join(node, dial, tls, now),
+                Ok(true) => self.join(dial, tls, now),
                 Ok(false) => {
                     self.relays.dials.insert(place, dial);
                     place += 1;
@@ -159,7 +159,7 @@ impl Peers {
         let due_ns = dials.chain(self.relays.dials.front().map(|dial| dial.until_ns)).min().unwrap_or(u64::MAX);
         match node.serving.mode.redirects.relaying.relays {
             0 => due_ns,
-            _ => due_ns.min(self.relays.pipes.turn(node, &self.registry, buffer, now)),
+            _ => due_ns.min(self.relays.pipes.turn(node, &self.log, &self.registry, buffer, now)),
         }
     }
 
@@ -219,8 +219,8 @@ impl Peers {
         Ok(Some(found[self.relays.failures % found.len()]))
     }
 
-    fn join(&mut self, node: &mut Node, dial: Dial, tls: Option<&Arc<Configs>>, now: u64) {
-        log(node, "client_relayed", "", &dial, now);
+    fn join(&mut self, dial: Dial, tls: Option<&Arc<Configs>>, now: u64) {
+        log_dial(&self.log, "client_relayed", "", &dial, now);
         let Step::Greeting(channel) = dial.step else { unreachable!("a greeting follows a handshake") };
         let Channel { socket: leader, reader, .. } = *channel;
         let mut client = Socket::new(dial.client.stream, tls.cloned());
@@ -230,7 +230,7 @@ impl Peers {
     }
 
     fn give_back(&mut self, node: &mut Node, dial: Dial, why: &str, now: u64) {
-        log(node, "relay_failed", why, &dial, now);
+        log_dial(&self.log, "relay_failed", why, &dial, now);
         let rules = &mut node.serving.mode.redirects.relaying;
         rules.dial_failed(now);
         rules.end(host_of(&dial.client.peer), now);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use mio::event::Event;
 use mio::Registry;
 use ticketing_node::cluster::relaying::host_of;
-use ticketing_node::logger::{Level, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
@@ -68,11 +68,11 @@ impl Pipes {
     }
 
     /// Copy some input through `buffer`, and close the relays that are over. Return when the next turn is due.
-    pub fn turn(&mut self, node: &mut Node, registry: &Registry, buffer: &mut [u8], now: u64) -> u64 {
+    pub fn turn(&mut self, node: &mut Node, log: &Logger, registry: &Registry, buffer: &mut [u8], now: u64) -> u64 {
         let until_ns = clock_ns() + TURN_NS;
         for _ in 0..self.queue.len() {
             let Some(number) = self.queue.pop_front() else { break };
-            self.pump(node, registry, number, buffer, now);
+            self.pump(node, log, registry, number, buffer, now);
             if clock_ns() > until_ns {
                 break;
             }
@@ -82,7 +82,7 @@ impl Pipes {
         }
         if let Some(limit) = node.serving.limits.buffered_bytes {
             // The dispatcher leaves half of the limit to the relays.
-            self.limit_buffers(node, limit / 2, now);
+            self.limit_buffers(node, log, limit / 2, now);
         }
         match self.timers.first() {
             _ if !self.queue.is_empty() => now,
@@ -90,7 +90,7 @@ impl Pipes {
         }
     }
 
-    fn pump(&mut self, node: &mut Node, registry: &Registry, number: u32, buffer: &mut [u8], now: u64) {
+    fn pump(&mut self, node: &mut Node, log: &Logger, registry: &Registry, number: u32, buffer: &mut [u8], now: u64) {
         let Some(pipe) = self.by_number.get_mut(&number) else { return };
         pipe.is_queued = false;
         match pipe.pump(buffer, now) {
@@ -98,7 +98,7 @@ impl Pipes {
             result => {
                 if let Err((CLIENT, error)) = result {
                     let fields = || vec![("peer", Value::text(&pipe.address))];
-                    node.serving.log.limited(now, Level::Warning, "tls_failed", &explain(&error), fields);
+                    log.limited(now, Level::Warning, "tls_failed", &explain(&error), fields);
                 }
                 return self.close(node, number, now);
             }
@@ -115,7 +115,7 @@ impl Pipes {
     }
 
     /// Measure the buffers if they may exceed `limit`, and close the relays that use the most.
-    fn limit_buffers(&mut self, node: &mut Node, limit: u64, now: u64) {
+    fn limit_buffers(&mut self, node: &mut Node, log: &Logger, limit: u64, now: u64) {
         let mut is_due = self.buffered_bytes > limit;
         if now >= self.measure_ns {
             self.measure_ns = now + MEASURE_NS;
@@ -130,7 +130,7 @@ impl Pipes {
         // Leaving a quarter free keeps the measurements rare, even while the buffers stay almost full.
         while let Some((bytes, number)) = sizes.pop().filter(|_| self.buffered_bytes > limit / 4 * 3) {
             let fields = || vec![("resource", Value::text("buffered_bytes")), ("limit", Value::plain(limit))];
-            node.serving.log.limited(now, Level::Warning, "limit_reached", "", fields);
+            log.limited(now, Level::Warning, "limit_reached", "", fields);
             self.buffered_bytes -= bytes;
             self.by_number.get_mut(&number).into_iter().flat_map(|it| &mut it.ends).for_each(|it| it.socket.abandon());
             self.close(node, number, now);
