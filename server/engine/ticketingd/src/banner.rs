@@ -15,8 +15,8 @@ use crate::{joined, VERSION};
 /// Write the ready file and the banner.
 pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
     let [listen, http_listen, admin_listen] = server.addresses();
-    let (mode, peers) = (settings.mode(), server.peer_addresses());
-    let is_new = server.core.has_new_directory();
+    let (mode, peers) = (settings.mode(), server.peer_addresses.clone());
+    let is_new = server.core.node().is_some_and(|node| node.is_new);
     let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
         Address::Unix(path) => format!("ticketing+unix://{path}"),
         address => format!("ticketing{}://{}", if settings.tls.is_some() { "s" } else { "" }, address.reachable()),

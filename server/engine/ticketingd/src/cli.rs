@@ -242,7 +242,7 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, sign
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() { Duration::ZERO } else { REPLAY_TIMEOUT };
-    while server.core.is_replaying() && begun.elapsed() < timeout {
+    while server.core.node().is_some_and(|node| node.is_replaying()) && begun.elapsed() < timeout {
         server.turn()?;
     }
     announce(server, settings)?;

@@ -15,36 +15,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Waker};
-use ticketing_node::dispatcher::{Dispatcher, MemoryDispatcher, State, PART_BYTES};
+use ticketing_node::dispatcher::{Dispatcher, MemoryDispatcher, PART_BYTES};
 use ticketing_node::logger::Logger;
 use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
-use self::clients::pace::Pace;
-use self::clients::queues::Queues;
-use self::core::Core;
+use self::clients::Clients;
+use self::core::{peers, Core};
 use self::http::admin::Admin;
 use self::http::console;
 use self::http::web::Web;
 use self::node::node_driver::NodeDriver;
 use self::os::listener::Listener;
+use self::os::memory;
 use self::os::socket::Socket;
 use self::os::source::Source;
 use self::os::system::{self, clock_ns};
-use self::os::{memory, threads};
 use self::reloading::files::{self, Update, Watcher};
+use self::reloading::reloader::Reloader;
 use crate::failure::Failure;
-use crate::settings::tls::{explain, Configs, TlsFiles};
+use crate::settings::tls::TlsFiles;
 use crate::settings::values::Address;
 use crate::settings::Settings;
 
-/// The input per turn that busy connections share. Each gets at least `SMALL_READ_BYTES`.
-const SHARED_BYTES: usize = 65_536;
-const SMALL_READ_BYTES: usize = 256;
-/// After this much input, the remaining connections wait for the next turn.
-const TURN_BYTES: usize = 2 * SHARED_BYTES;
-/// The time per turn for handshakes, so that a crowd of them doesn't delay connected clients.
-const HANDSHAKES_NS: u64 = MS;
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;
 /// The most that the time between two turns counts for in a client's timeout. The rest of a longer gap
@@ -60,15 +53,12 @@ pub struct Server<C> {
     pub log: Logger,
     poll: Poll,
     events: Events,
-    listeners: Vec<Listener>,
-    peer_addresses: Vec<Address>,
+    clients: Clients,
+    pub peer_addresses: Vec<Address>,
     web: Web,
     /// None if the admin port is closed.
     admin: Option<Box<Admin>>,
-    tls: Option<Arc<Configs>>,
     watcher: (Sender<()>, Receiver<Update>),
-    queues: Queues,
-    pace: Pace,
     trims: Trims,
     buffer: Vec<u8>,
     due_ns: u64,
@@ -126,16 +116,19 @@ impl<C: Core> Server<C> {
         let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
         let peer_listeners = Listener::bind_published("--peer-listen", peer_listen)?;
         let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
-        if let Some(cluster) = &settings.cluster {
-            core.start_peers(cluster, peer_listeners, poll.registry().try_clone()?)?;
-            core.peers_mut().into_iter().zip(&peer_tls).for_each(|(peers, tls)| peers.use_tls(tls));
+        if let Some((node, cluster)) = core.node().zip(settings.cluster.as_ref()) {
+            node.start_peers(cluster, peer_listeners, poll.registry().try_clone()?)?;
+            node.peers_mut().into_iter().zip(&peer_tls).for_each(|(peers, tls)| peers.use_tls(tls));
+        } else {
+            // `--check` starts no node, and only tries the addresses.
+            drop(peer_listeners);
         }
         let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
         let mut listeners = bind("--listen", &settings.listen)?;
         let mut web = Web::new(settings, &core, log.clone());
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen)?;
         web.process.expiries = expiries;
-        if let Some((peers, cluster)) = core.peers_mut().zip(settings.cluster.as_ref()) {
+        if let Some((peers, cluster)) = peers(&mut core).zip(settings.cluster.as_ref()) {
             let listening = web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
             peers.own_console = console::announced(listening, cluster);
             peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
@@ -150,17 +143,14 @@ impl<C: Core> Server<C> {
         let now = clock_ns();
         Ok(Server {
             core,
+            clients: Clients { listeners, tls, queues: Default::default(), pace: Default::default(), log: log.clone() },
             log,
             poll,
             events: Events::with_capacity(EVENTS_MAX),
-            listeners,
             peer_addresses,
             web,
             admin,
-            tls,
-            watcher: threads::start_watching(watcher, move || _ = waker.wake())?,
-            queues: Queues::default(),
-            pace: Pace::default(),
+            watcher: watcher.start(move || _ = waker.wake())?,
             trims: Trims::default(),
             buffer: vec![0; PART_BYTES],
             due_ns: now,
@@ -173,11 +163,8 @@ impl<C: Core> Server<C> {
     /// Return the addresses for clients, for HTTP and for administration.
     pub fn addresses(&self) -> [Vec<Address>; 3] {
         let admin = self.admin.as_ref().map_or(&[][..], |admin| &admin.listeners);
-        [&self.listeners, &self.web.listeners, admin].map(|all| all.iter().map(|it| it.address.clone()).collect())
-    }
-
-    pub fn peer_addresses(&self) -> Vec<Address> {
-        self.peer_addresses.clone()
+        [&self.clients.listeners, &self.web.listeners, admin]
+            .map(|all| all.iter().map(|it| it.address.clone()).collect())
     }
 
     pub fn has_connections(&self) -> bool {
@@ -195,10 +182,10 @@ impl<C: Core> Server<C> {
 
     /// If this node leads a cluster, transfer the leadership, and wait a moment for the next leader.
     pub fn hand_over(&mut self) -> Result<(), Failure> {
-        if self.core.begin_hand_over() {
+        if self.core.node().is_some_and(|node| node.begin_hand_over()) {
             let until_ns = clock_ns() + TRANSFER_NS;
             self.due_ns = 0;
-            while clock_ns() < until_ns && !self.core.has_handed_over() {
+            while clock_ns() < until_ns && !self.core.node().is_some_and(|node| node.has_handed_over()) {
                 self.due_ns = self.due_ns.min(until_ns);
                 self.turn()?;
             }
@@ -208,20 +195,20 @@ impl<C: Core> Server<C> {
 
     /// Stop accepting connections, and ask all clients to leave in the next turn.
     pub fn drain(&mut self) {
-        self.listeners.clear();
-        self.close_relays();
+        self.clients.listeners.clear();
+        peers(&mut self.core).into_iter().for_each(|peers| peers.relays.must_close = true);
         self.core.dispatcher().drain(clock_ns());
         self.due_ns = 0;
     }
 
     /// Close all connections without sending anything more, and finish the queued writes.
     pub fn close(&mut self) {
-        self.listeners.clear();
+        self.clients.listeners.clear();
         let dispatcher = self.core.dispatcher();
         for handle in dispatcher.connections.iter().map(|(handle, _)| handle).collect::<Vec<_>>() {
             dispatcher.remove(handle);
         }
-        self.core.close();
+        self.core.node().into_iter().for_each(NodeDriver::close);
     }
 
     /// Have the secret, access and TLS files read again.
@@ -238,33 +225,34 @@ impl<C: Core> Server<C> {
             result => result?,
         }
         let now = clock_ns();
-        let busy = self.queues.clients.len();
+        let busy = self.clients.queues.clients.len();
         self.take_events(now);
         if now >= self.tick_ns {
             self.tick(now);
         }
-        self.core.read_peers(&mut self.buffer);
-        self.read_handshakes(now);
-        let bytes = self.read_clients(SHARED_BYTES / busy.max(1), now);
-        self.accept(now);
+        self.core.node().into_iter().for_each(|node| node.read_peers(&mut self.buffer));
+        self.clients.read_handshakes(&mut self.core, &mut self.buffer, now);
+        let bytes = self.clients.read_requests(&mut self.core, &mut self.buffer, busy, now);
+        self.clients.accept(self.poll.registry(), &mut self.core, now);
         // A lease must not begin before its request was read.
         let now = clock_ns();
         if now > self.stalls_at_ns {
             self.core.dispatcher().discount_stall(now - self.stalls_at_ns, now);
             self.web.discount_stall(now - self.stalls_at_ns);
             self.admin.iter_mut().for_each(|admin| admin.discount_stall(now - self.stalls_at_ns));
-            if let Some(peers) = self.core.peers_mut() {
+            if let Some(peers) = peers(&mut self.core) {
                 peers.discount_stall(now - self.stalls_at_ns);
             }
         }
         self.stalls_at_ns = now + GAP_NS_MAX;
         self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
-        match C::QUEUES_REQUESTS {
-            true => self.queues.unpark(self.core.dispatcher()),
-            false => self.pace.measured(bytes, clock_ns() - now),
+        match self.core.node() {
+            // A node's requests wait in a queue that has a work budget of its own.
+            Some(_) => self.clients.queues.unpark(self.core.dispatcher()),
+            None => self.clients.pace.measured(bytes, clock_ns() - now),
         }
         while let Some(handle) = self.core.dispatcher().next_with_news() {
-            self.write(handle, now);
+            self.clients.write(self.poll.registry(), &mut self.core, handle, now);
         }
         self.serve_relays(now);
         self.limit_memory(now);
@@ -273,10 +261,19 @@ impl<C: Core> Server<C> {
             let loop_lag_ns = self.web.process.loop_lag_ns;
             self.due_ns = self.due_ns.min(admin.turn(self.poll.registry(), &mut self.core, loop_lag_ns, now));
         }
-        if self.queues.has_input() || self.listeners.iter().any(|listener| listener.is_ready) {
+        if self.clients.queues.has_input() || self.clients.listeners.iter().any(|listener| listener.is_ready) {
             self.due_ns = now;
         }
         Ok(())
+    }
+
+    fn serve_relays(&mut self, now: u64) {
+        let Some(node) = self.core.node() else { return };
+        self.due_ns = self.due_ns.min(node.serve_relays(self.clients.tls.as_ref(), &mut self.buffer, now));
+        while let Some(arrival) = peers(&mut self.core).and_then(|peers| peers.relays.arrivals.pop()) {
+            self.due_ns = now;
+            self.clients.adopt(self.poll.registry(), &mut self.core, arrival, now);
+        }
     }
 
     fn limit_memory(&mut self, now: u64) {
@@ -299,28 +296,25 @@ impl<C: Core> Server<C> {
                     if self.core.dispatcher().connections[handle].socket.on_event(event) {
                         self.core.dispatcher().announce(handle);
                     }
-                    self.queues.offer(self.core.dispatcher(), handle);
+                    self.clients.queues.offer(self.core.dispatcher(), handle);
                 }
                 Source::Client(_) => {}
                 Source::Visitor(number) => self.web.on_event(number, event),
                 Source::Caller(number) => self.admin.iter_mut().for_each(|admin| admin.on_event(number, event)),
-                Source::Peer(number) => {
-                    if let Some(peers) = self.core.peers_mut() {
-                        peers.on_event(number, event);
-                    }
-                }
+                Source::Peer(number) => peers(&mut self.core).into_iter().for_each(|it| it.on_event(number, event)),
                 Source::Relay(number, side) => {
-                    self.core.peers_mut().into_iter().for_each(|peers| peers.relays.on_event(number, side, event))
+                    peers(&mut self.core).into_iter().for_each(|it| it.relays.on_event(number, side, event))
                 }
                 // There are few listeners, and trying one in vain is cheap.
                 Source::Listener => {
-                    all_listeners(&mut self.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry)
+                    all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry)
                 }
                 Source::Thread => has_updates = true,
             }
         }
         while let Some(update) = has_updates.then(|| self.watcher.1.try_recv().ok()).flatten() {
-            self.use_update(update, now);
+            let Server { core, clients, web, admin, log, .. } = self;
+            Reloader { core, clients, web, admin: admin.as_deref_mut(), log }.use_update(update, now);
         }
     }
 
@@ -333,94 +327,6 @@ impl<C: Core> Server<C> {
             .dispatcher()
             .expect_buffered(|socket| if socket.may_have_input() { socket.buffered_bytes() } else { 0 });
         // A listener that ran out of descriptors gets no new event for the connections that wait.
-        all_listeners(&mut self.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry);
-    }
-
-    /// Read from each queued client once, and return the number of bytes.
-    fn read_clients(&mut self, share_bytes: usize, now: u64) -> usize {
-        let (room, mut total) = (share_bytes.clamp(SMALL_READ_BYTES, self.pace.part_bytes), 0);
-        for _ in 0..self.queues.clients.len() {
-            let Some(handle) = self.queues.clients.pop_front() else { break };
-            total += self.read(handle, room, now);
-            if total >= TURN_BYTES {
-                break;
-            }
-        }
-        total
-    }
-
-    fn read_handshakes(&mut self, now: u64) {
-        for _ in 0..self.queues.handshakes.len() {
-            let Some(handle) = self.queues.handshakes.pop_front() else { break };
-            self.read(handle, SMALL_READ_BYTES, now);
-            if clock_ns() > now + HANDSHAKES_NS {
-                break;
-            }
-        }
-        // Each turn has at least one signature, so that slow handshakes can't keep new ones out.
-        while let Some((_, handle)) = self.queues.unsigned.pop_last() {
-            self.core.dispatcher().connections[handle].socket.is_queued = true;
-            self.read(handle, SMALL_READ_BYTES, now);
-            if clock_ns() > now + HANDSHAKES_NS {
-                break;
-            }
-        }
-    }
-
-    /// Pass up to `room` bytes from a queued connection to the dispatcher, and return their number.
-    fn read(&mut self, handle: u32, room: usize, now: u64) -> usize {
-        // The connection may have been closed or paused since it joined the queue.
-        if !self.core.dispatcher().connections.get(handle).is_some_and(|connection| connection.socket.is_queued) {
-            return 0;
-        }
-        let room = room.min(self.core.dispatcher().part_bytes(handle));
-        if room == 0 {
-            self.queues.parked.push(handle);
-            return 0;
-        }
-        let connection = &mut self.core.dispatcher().connections[handle];
-        connection.socket.is_queued = false;
-        if connection.state == State::Paused {
-            return 0;
-        }
-        let socket = &mut connection.socket;
-        let was_securing = socket.is_securing();
-        let result = socket.read(&mut self.buffer[..room]);
-        let (has_ended, is_securing, wants_write) = (socket.has_ended, socket.is_securing(), socket.wants_write());
-        let is_unfinished = has_ended && is_securing && socket.has_spoken();
-        let bytes = *result.as_ref().unwrap_or(&0);
-        if was_securing && !is_securing {
-            self.core.dispatcher().await_hello(handle, now);
-        }
-        if bytes > 0 {
-            self.core.feed(handle, &self.buffer[..bytes], now);
-        }
-        match result {
-            Err(error) => self.core.dispatcher().tls_failed(handle, &explain(&error), now),
-            Ok(_) if is_unfinished => self.core.dispatcher().tls_failed(handle, "the handshake was not finished", now),
-            Ok(_) if has_ended => self.core.dispatcher().eof(handle, now),
-            Ok(_) if wants_write => self.core.dispatcher().announce(handle),
-            Ok(_) => {}
-        }
-        self.queues.offer(self.core.dispatcher(), handle);
-        bytes
-    }
-
-    fn write(&mut self, handle: u32, now: u64) {
-        let (socket, output) = self.core.dispatcher().connections[handle].output();
-        let (bytes, is_full) = socket.write(output);
-        socket.await_room(self.poll.registry(), Source::Client(handle).into(), is_full);
-        self.core.dispatcher().wrote(handle, bytes, is_full, now);
-        let connection = &mut self.core.dispatcher().connections[handle];
-        let has_said_all = matches!(connection.state, State::Lingering { .. }) && !is_full;
-        if has_said_all {
-            connection.socket.end_writing();
-        }
-        if connection.state == State::Closed || (has_said_all && connection.socket.has_ended) {
-            self.queues.unsigned.remove(&(connection.number, handle));
-            self.core.dispatcher().remove(handle);
-        } else {
-            self.queues.offer(self.core.dispatcher(), handle);
-        }
+        all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry);
     }
 }

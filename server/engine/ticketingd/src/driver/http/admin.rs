@@ -16,12 +16,12 @@ use crate::admin::guard::Guard;
 use crate::admin::messages_gen::Method;
 use crate::admin::request::{Denial, Peer, Reader, Request};
 use crate::admin::response::Response;
-use crate::driver::core::Core;
+use crate::backend::Backend;
 use crate::driver::os::listener::{Accepted, Listener};
 use crate::driver::os::shortage::{share, KEPT_FOR_ADMIN};
 use crate::driver::os::socket::Socket;
 use crate::driver::os::source::Source;
-use crate::driver::os::system::clock_ns;
+use crate::driver::os::system::{clock_ns, host_name};
 use crate::failure::Failure;
 use crate::settings::admin::AdminSettings;
 use crate::settings::tls::certificate::Certificate;
@@ -126,7 +126,7 @@ impl Admin {
     pub fn listen(settings: &AdminSettings, tls: Option<Arc<Configs>>, log: Logger) -> Result<Self, Failure> {
         Ok(Admin {
             listeners: Listener::bind_all_private("--admin-listen", &settings.listen)?,
-            guard: Guard::new(&settings.secrets, &machine_name()),
+            guard: Guard::new(&settings.secrets, &host_name()),
             tls,
             is_stop_asked: false,
             log,
@@ -152,7 +152,7 @@ impl Admin {
     }
 
     /// Do a bounded amount of work, and return when to call again. The core must have ended its turn.
-    pub fn turn(&mut self, registry: &Registry, core: &mut impl Core, loop_lag_ns: u64, now: u64) -> u64 {
+    pub fn turn(&mut self, registry: &Registry, core: &mut impl Backend, loop_lag_ns: u64, now: u64) -> u64 {
         let mut due_ns = self.accept(registry, now);
         if self.callers.is_empty() {
             return due_ns;
@@ -220,7 +220,7 @@ impl Admin {
         &mut self,
         caller: &mut Caller,
         registry: &Registry,
-        core: &mut impl Core,
+        core: &mut impl Backend,
         loop_lag_ns: u64,
         now: u64,
     ) -> Option<u64> {
@@ -283,14 +283,4 @@ impl Admin {
             }
         }
     }
-}
-
-#[cfg(unix)]
-pub(super) fn machine_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into()
-}
-
-#[cfg(not(unix))]
-pub(super) fn machine_name() -> String {
-    std::env::var("COMPUTERNAME").unwrap_or_else(|_| "localhost".into())
 }

@@ -7,13 +7,12 @@ use ticketing_node::dispatcher::Mode;
 use ticketing_node::json::Object;
 use ticketing_table::table::MS;
 
-use super::web::fresh_for_ns;
 use crate::admin::calls::Host;
 use crate::admin::{Code, Refusal};
+use crate::backend::Backend;
 use crate::console::actions::{Action, ACTIONS_OFF};
 use crate::console::history::{History, INTERVAL_NS};
 use crate::console::queries::{Query, Running};
-use crate::driver::core::Core;
 use crate::driver::os::system::{clock_ns, cpu_clock_ns};
 use crate::http::{Request, BAD_REQUEST, JSON, OK, TEXT};
 use crate::settings::cluster::ClusterSettings;
@@ -23,6 +22,17 @@ use crate::status::seconds;
 const SLICE_NS: u64 = MS / 2;
 /// The most answers that are kept for reuse.
 const ANSWERS_MAX: usize = 8;
+const CHEAP_NS: u64 = 2 * MS;
+const FRESH_FOR_COSTS: u64 = 50;
+
+/// Return for how long a page is reused that took this long to make.
+pub fn fresh_for_ns(cost_ns: u64) -> u64 {
+    if cost_ns > CHEAP_NS {
+        FRESH_FOR_COSTS * cost_ns
+    } else {
+        0
+    }
+}
 
 /// What an admitted request waits for.
 pub enum Work {
@@ -53,13 +63,13 @@ pub struct Console {
 }
 
 impl Console {
-    pub fn new(core: &impl Core, has_actions: bool) -> Self {
+    pub fn new(core: &impl Backend, has_actions: bool) -> Self {
         let replay_until = core.log_indexes().last;
         Console { actions_off: if has_actions { "" } else { ACTIONS_OFF }, replay_until, ..Console::default() }
     }
 
     /// Do a bounded amount of work. An answer may last only for this turn, so `go_on` must follow for all visitors.
-    pub fn turn(&mut self, host: &Host<impl Core>) {
+    pub fn turn(&mut self, host: &Host<impl Backend>) {
         let now = host.now;
         if now >= self.sample_at_ns {
             let log = host.core.log_indexes();
@@ -76,7 +86,7 @@ impl Console {
         self.due_ns = if self.running.is_some() { self.slice_at_ns } else { self.sample_at_ns };
     }
 
-    fn run_slice(&mut self, host: &Host<impl Core>) {
+    fn run_slice(&mut self, host: &Host<impl Backend>) {
         let Some((query, running, cost_ns)) = &mut self.running else { return };
         let (end_ns, begun_ns) = (clock_ns() + SLICE_NS, cpu_clock_ns());
         let mut fields = running.step(host, &self.history, self.actions_off);
@@ -99,7 +109,7 @@ impl Console {
     }
 
     /// Return the response to a request, or None if it has to wait for a later turn.
-    pub fn go_on(&mut self, request: &Request, work: &mut Work, host: &mut Host<impl Core>) -> Option<Vec<u8>> {
+    pub fn go_on(&mut self, request: &Request, work: &mut Work, host: &mut Host<impl Backend>) -> Option<Vec<u8>> {
         match work {
             Work::Query(query) => {
                 if let Some(answer) = self.answers.iter().find(|answer| answer.query == *query) {

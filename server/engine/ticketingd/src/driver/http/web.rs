@@ -10,13 +10,12 @@ use ticketing_node::SECOND;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
-use super::admin::machine_name;
-use super::console::{refused, Console, Work};
+use super::console::{fresh_for_ns, refused, Console, Work};
 use crate::admin::calls::Host;
 use crate::admin::guard::Guard;
+use crate::backend::Backend;
 use crate::console::actions::Action;
 use crate::console::queries::Query;
-use crate::driver::core::Core;
 use crate::driver::os::listener::Listener;
 use crate::driver::os::shortage::{share, KEPT_FOR_HTTP};
 use crate::driver::os::socket::Socket;
@@ -33,17 +32,6 @@ const ACCEPTS_PER_TURN: usize = 8;
 const TIMEOUT_NS: u64 = 10 * SECOND;
 const SCRAPES_BURST: u64 = 20;
 const NS_PER_SCRAPE: u64 = 10 * MS;
-const CHEAP_NS: u64 = 2 * MS;
-const FRESH_FOR_COSTS: u64 = 50;
-
-/// Return for how long a page is reused that took this long to make.
-pub fn fresh_for_ns(cost_ns: u64) -> u64 {
-    if cost_ns > CHEAP_NS {
-        FRESH_FOR_COSTS * cost_ns
-    } else {
-        0
-    }
-}
 
 /// A page, and the time until which it is reused.
 #[derive(Default)]
@@ -94,9 +82,9 @@ pub struct Web {
 }
 
 impl Web {
-    pub fn new(settings: &Settings, core: &impl Core, log: Logger) -> Self {
+    pub fn new(settings: &Settings, core: &impl Backend, log: Logger) -> Self {
         let (status, admins) = (&settings.status, &settings.admin.secrets);
-        let mut guard = Guard::new(status.token.as_slice(), &machine_name());
+        let mut guard = Guard::new(status.token.as_slice(), &system::host_name());
         guard.host_names.extend_from_slice(&status.hosts);
         let guards = Guards {
             pages: status.is_on.then_some(guard),
@@ -126,7 +114,7 @@ impl Web {
     }
 
     /// Do a bounded amount of work, and return when to call again.
-    pub fn turn(&mut self, registry: &Registry, core: &mut impl Core, now: u64) -> u64 {
+    pub fn turn(&mut self, registry: &Registry, core: &mut impl Backend, now: u64) -> u64 {
         let mut due_ns = self.accept(registry, now);
         if let Some((console, host)) = self.console(core, now) {
             console.turn(&host);
@@ -167,7 +155,7 @@ impl Web {
     }
 
     /// Move a connection on as far as possible. Return false if it is finished.
-    fn serve(&mut self, visitor: &mut Visitor, registry: &Registry, core: &mut impl Core, now: u64) -> bool {
+    fn serve(&mut self, visitor: &mut Visitor, registry: &Registry, core: &mut impl Backend, now: u64) -> bool {
         let Visitor { socket, step, .. } = visitor;
         if socket.may_have_input() {
             let mut buffer = [0; 2048];
@@ -207,7 +195,7 @@ impl Web {
         }
     }
 
-    fn respond(&mut self, request: &Request, socket: &Socket, core: &mut impl Core, now: u64) -> Step {
+    fn respond(&mut self, request: &Request, socket: &Socket, core: &mut impl Backend, now: u64) -> Step {
         Step::Writing(match &request.page {
             Page::Error(status, text) => request.response(status, TEXT, text),
             Page::Health => request.response(OK, TEXT, "ok"),

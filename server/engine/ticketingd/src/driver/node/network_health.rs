@@ -94,7 +94,7 @@ pub struct NetworkHealth {
 impl NetworkHealth {
     /// Log what is wrong, and repeat it once a minute. Call this about once a second.
     pub fn check(&mut self, found: Findings, log: &Logger, now: u64) {
-        let mut warn = |event, text: String, fields: Fields| log.limited(now, Level::Warning, event, &text, || fields);
+        let warn = |event, text: String, fields: Fields| log.limited(now, Level::Warning, event, &text, || fields);
         let far = found.clocks.into_iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > SKEW_MS);
         let before = std::mem::take(&mut self.skewed);
         for (slot, ahead_ms) in far {
@@ -153,8 +153,7 @@ mod tests {
     /// Check once a second for 70 s, and return each line's second and its text from the event's name on.
     fn logged(change: impl Fn(u64, &mut Findings)) -> Vec<(u64, String)> {
         let (lines, written) = std::sync::mpsc::channel();
-        let mut log =
-            Logger::new(move |line| lines.send(line).unwrap(), std::time::SystemTime::now, false, Level::Info);
+        let log = Logger::new(move |line| lines.send(line).unwrap(), std::time::SystemTime::now, false, Level::Info);
         let (mut health, mut all) = (NetworkHealth::default(), Vec::new());
         for second in 0..70 {
             let (clocks, round_trips_ns, cut_off, setback, timing) = Default::default();

@@ -13,7 +13,7 @@ use ticketing_node::cluster::node::ClusterNode;
 use ticketing_node::cluster::serving::Serving;
 use ticketing_node::cluster::status::ClusterStatus;
 use ticketing_node::cluster::values::{Compacted, File};
-use ticketing_node::dispatcher::{Connection, Dispatcher};
+use ticketing_node::dispatcher::{Connection, Dispatcher, Secret};
 use ticketing_node::explain;
 use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_node::raft::messages::{Body, Message};
@@ -29,7 +29,6 @@ use super::peers::{Peers, Plumbing, Unreadable};
 use super::real_io::{Event, Inbox, RealIo};
 use super::snapshot_waiters::SnapshotWaiters;
 use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
-use crate::driver::core::Core;
 use crate::driver::os::listener::{Accepted, Listener};
 use crate::driver::os::memory;
 use crate::driver::os::socket::Socket;
@@ -45,10 +44,11 @@ const DECODE_AT_ONCE_BYTES: usize = 256 << 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct NodeDriver {
-    node: ClusterNode<Socket>,
+    pub(in crate::driver) node: ClusterNode<Socket>,
     counts: NodeCounts,
     log: Logger,
-    is_new: bool,
+    /// Whether the data directory had no log at the start.
+    pub is_new: bool,
     interpreter: Interpreter,
     io: RealIo,
     events: Receiver<Event>,
@@ -105,6 +105,107 @@ impl NodeDriver {
             is_leaving: false,
             has_replayed: false,
         })
+    }
+
+    /// Save and send the new entries, and apply the committed ones. See `Core::end_turn`.
+    pub fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {
+        while let Ok(event) = self.events.try_recv() {
+            self.on_event(event, now)?;
+        }
+        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.io, now);
+        if let Some(reason) = self.io.ended.take() {
+            return Err(self.fail(EXIT_DATA_DIR, &reason));
+        }
+        if self.node.serving.limits.buffered_bytes.is_some() {
+            self.node.serving.mode.check_held_keys();
+        }
+        let due_ns = due_ns.min(self.serve_peers(now)?);
+        Ok(if self.after_turn(now) { now } else { due_ns })
+    }
+
+    /// Whether the log from before the start has yet to be applied, and that needs no peers.
+    pub fn is_replaying(&self) -> bool {
+        !self.has_replayed && self.peers().is_none()
+    }
+
+    /// Accept the other nodes on the listeners, and dial them from the next turn on.
+    pub fn start_peers(
+        &mut self,
+        cluster: &ClusterSettings,
+        listeners: Vec<Listener>,
+        registry: Registry,
+    ) -> io::Result<()> {
+        let RealIo { inbox, reader, reading, .. } = &self.io;
+        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
+        self.io.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?);
+        Ok(())
+    }
+
+    pub fn peers_mut(&mut self) -> Option<&mut Peers> {
+        self.io.peers.as_mut()
+    }
+
+    /// Pass what the peers have sent to the node, through `buffer`.
+    pub fn read_peers(&mut self, buffer: &mut [u8]) {
+        let Some(peers) = &mut self.io.peers else { return };
+        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
+        peers.read(&mut self.node, buffer);
+        for (message, file) in std::mem::take(&mut peers.snapshots) {
+            if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
+                self.decoding.push(message.sender);
+                self.io.decode_snapshot(message, file);
+            } else {
+                self.node.step_snapshot(&message, file, clock_ns());
+            }
+        }
+    }
+
+    /// Start relaying a new TCP connection, or give it back if the server should greet it.
+    pub fn relay(&mut self, client: Accepted, now: u64) -> Option<Accepted> {
+        match &mut self.io.peers {
+            Some(peers) => peers.relay(&mut self.node, client, now),
+            None => Some(client),
+        }
+    }
+
+    /// Do the relays' part of a turn through `buffer`, and return when the next turn is due.
+    pub fn serve_relays(&mut self, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
+        self.io.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
+    }
+
+    /// Use other cluster secrets. If one is removed, all relays end, because they may have been opened with it.
+    pub fn use_peer_secrets(&mut self, secrets: &[Secret], now: u64) {
+        let Some(peers) = &mut self.io.peers else { return };
+        if peers.use_secrets(secrets) {
+            peers.relays.must_close = true;
+            let relayed = self.node.serving.connections.iter().filter(|(_, connection)| connection.is_relayed);
+            for handle in Vec::from_iter(relayed.map(|(handle, _)| handle)) {
+                self.node.serving.eof(handle, now);
+            }
+        }
+    }
+
+    /// Stop being ready, and begin to transfer the leadership. Return whether a transfer has begun.
+    pub fn begin_hand_over(&mut self) -> bool {
+        self.is_leaving = true;
+        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
+    }
+
+    /// Whether another node is known to lead.
+    pub fn has_handed_over(&self) -> bool {
+        let raft = self.node.raft();
+        !raft.is_leader() && raft.named_leader(raft.now_ns).is_some()
+    }
+
+    /// Leave the peers, and finish all queued writes, unless the disk hangs.
+    pub fn close(&mut self) {
+        if let Some(peers) = self.io.peers.take() {
+            peers.stop(&mut self.node);
+        }
+        if !self.io.writer.close(CLOSE_TIMEOUT) {
+            let text = format!("{}: a write has hung for {} s", self.health.path, CLOSE_TIMEOUT.as_secs());
+            self.log.always(Level::Error, "disk", &text, Vec::new());
+        }
     }
 
     fn peers(&self) -> Option<&Peers> {
@@ -374,97 +475,5 @@ impl Backend for NodeDriver {
             None => self.node.request_snapshot(),
         }
         Some(waiter)
-    }
-}
-
-impl Core for NodeDriver {
-    const QUEUES_REQUESTS: bool = true;
-
-    fn has_new_directory(&self) -> bool {
-        self.is_new
-    }
-
-    fn is_replaying(&self) -> bool {
-        !self.has_replayed && self.peers().is_none()
-    }
-
-    fn start_peers(
-        &mut self,
-        cluster: &ClusterSettings,
-        listeners: Vec<Listener>,
-        registry: Registry,
-    ) -> io::Result<()> {
-        let RealIo { inbox, reader, reading, .. } = &self.io;
-        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
-        self.io.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?);
-        Ok(())
-    }
-
-    fn peers_mut(&mut self) -> Option<&mut Peers> {
-        self.io.peers.as_mut()
-    }
-
-    fn read_peers(&mut self, buffer: &mut [u8]) {
-        let Some(peers) = &mut self.io.peers else { return };
-        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
-        peers.read(&mut self.node, buffer);
-        for (message, file) in std::mem::take(&mut peers.snapshots) {
-            if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
-                self.decoding.push(message.sender);
-                self.io.decode_snapshot(message, file);
-            } else {
-                self.node.step_snapshot(&message, file, clock_ns());
-            }
-        }
-    }
-
-    fn relay(&mut self, client: Accepted, now: u64) -> Option<Accepted> {
-        match &mut self.io.peers {
-            Some(peers) => peers.relay(&mut self.node, client, now),
-            None => Some(client),
-        }
-    }
-
-    fn serve_relays(&mut self, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
-        self.io.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
-    }
-
-    fn begin_hand_over(&mut self) -> bool {
-        self.is_leaving = true;
-        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
-    }
-
-    fn has_handed_over(&self) -> bool {
-        let raft = self.node.raft();
-        !raft.is_leader() && raft.named_leader(raft.now_ns).is_some()
-    }
-
-    fn close(&mut self) {
-        if let Some(peers) = self.io.peers.take() {
-            peers.stop(&mut self.node);
-        }
-        if !self.io.writer.close(CLOSE_TIMEOUT) {
-            let text = format!("{}: a write has hung for {} s", self.health.path, CLOSE_TIMEOUT.as_secs());
-            self.log.always(Level::Error, "disk", &text, Vec::new());
-        }
-    }
-
-    fn feed(&mut self, handle: u32, data: &[u8], now: u64) {
-        self.node.feed(handle, data, now);
-    }
-
-    fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {
-        while let Ok(event) = self.events.try_recv() {
-            self.on_event(event, now)?;
-        }
-        let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.io, now);
-        if let Some(reason) = self.io.ended.take() {
-            return Err(self.fail(EXIT_DATA_DIR, &reason));
-        }
-        if self.node.serving.limits.buffered_bytes.is_some() {
-            self.node.serving.mode.check_held_keys();
-        }
-        let due_ns = due_ns.min(self.serve_peers(now)?);
-        Ok(if self.after_turn(now) { now } else { due_ns })
     }
 }

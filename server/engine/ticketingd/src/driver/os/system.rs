@@ -148,6 +148,10 @@ mod platform {
             _ = socket.set_nonblocking(true).and_then(|()| socket.send_to_addr(state.as_bytes(), &address));
         }
     }
+
+    pub fn host_name() -> String {
+        rustix::system::uname().nodename().to_string_lossy().into()
+    }
 }
 
 /// Windows has no limit on descriptors and no systemd.
@@ -180,4 +184,8 @@ mod platform {
     }
 
     pub fn notify(_: &str) {}
+
+    pub fn host_name() -> String {
+        std::env::var("COMPUTERNAME").unwrap_or_else(|_| "localhost".into())
+    }
 }

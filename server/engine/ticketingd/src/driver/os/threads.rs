@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::{channel, sync_channel, Receiver, RecvTimeoutError, Sender, SyncSender};
+use std::sync::mpsc::{channel, sync_channel, Receiver, Sender, SyncSender};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -13,15 +13,13 @@ use std::time::{Duration, Instant};
 use mio::Waker;
 use ticketing_node::logger::Level;
 
-use super::system::{clock_ns, logs_to_journal};
-use crate::driver::reloading::files::{Update, Watcher};
+use super::system::logs_to_journal;
 use crate::failure::NoThread;
 
 /// Each stack counts in full against `ulimit -v` and `ulimit -d`.
 const STACK_BYTES: usize = 512 << 10;
 const QUEUED_LINES_MAX: usize = 4096;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A line for the log, and a sender that is dropped once it is written.
 type Line = (String, Option<Sender<()>>);
@@ -123,24 +121,4 @@ pub fn end_log(text: String) {
     }
     drop(done);
     _ = is_done.recv_timeout(until.saturating_duration_since(Instant::now()));
-}
-
-/// Start the thread that watches the files. A message to the returned sender reloads them at once.
-/// `wake` is called after each update.
-pub fn start_watching(
-    mut watcher: Watcher,
-    wake: impl Fn() + Send + 'static,
-) -> io::Result<(Sender<()>, Receiver<Update>)> {
-    let ((ask, asked), (updates, updated)) = (channel(), channel());
-    start("watch", move || loop {
-        let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
-            Err(RecvTimeoutError::Disconnected) => return,
-            result => result.is_ok(),
-        };
-        for update in watcher.poll(is_asked, clock_ns()) {
-            _ = updates.send(update);
-            wake();
-        }
-    })?;
-    Ok((ask, updated))
 }

@@ -1,11 +1,15 @@
 //! Reloads the secret, token, access and TLS files when they change, and keeps reporting those that fail.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
+use std::sync::mpsc::{channel, Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
 
 use ticketing_node::dispatcher::Secret;
 use ticketing_node::SECOND;
 
+use crate::driver::os::{system, threads};
 use crate::settings::access::{Access, Contents};
 use crate::settings::doors::Door;
 use crate::settings::error::Checked;
@@ -17,6 +21,7 @@ const ACCESS_FILES: [&str; 2] = ["secret-file", "access-file"];
 pub const TLS: &str = "tls";
 pub const ADMIN_TLS: &str = "admin-tls";
 pub const PEER_TLS: &str = "peer-tls";
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REPEAT_NS: u64 = 60 * SECOND;
 
 pub enum Update {
@@ -120,6 +125,23 @@ impl Watcher {
             tls: tls.map(port).collect(),
             failing: BTreeMap::new(),
         }
+    }
+
+    /// Start the thread that watches the files. A message to the returned sender reloads them at once.
+    /// `wake` is called after each update.
+    pub fn start(mut self, wake: impl Fn() + Send + 'static) -> io::Result<(Sender<()>, Receiver<Update>)> {
+        let ((ask, asked), (updates, updated)) = (channel(), channel());
+        threads::start("watch", move || loop {
+            let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
+                Err(RecvTimeoutError::Disconnected) => return,
+                result => result.is_ok(),
+            };
+            for update in self.poll(is_asked, system::clock_ns()) {
+                _ = updates.send(update);
+                wake();
+            }
+        })?;
+        Ok((ask, updated))
     }
 
     /// Return the names of the files that are watched.

@@ -1,17 +1,27 @@
 //! Puts reloaded secrets and certificates to use.
 
 use ticketing_node::dispatcher::Secret;
-use ticketing_node::logger::{Level, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 
 use super::files::{self, Update};
-use crate::driver::core::Core;
+use crate::driver::clients::Clients;
+use crate::driver::core::{peers, Core};
+use crate::driver::http::admin::Admin;
+use crate::driver::http::web::Web;
 use crate::driver::os::system;
-use crate::driver::Server;
 use crate::settings::doors::Door;
 use crate::settings::secrets;
 
-impl<C: Core> Server<C> {
-    pub(crate) fn use_update(&mut self, update: Update, now: u64) {
+pub struct Reloader<'a, C> {
+    pub core: &'a mut C,
+    pub clients: &'a mut Clients,
+    pub web: &'a mut Web,
+    pub admin: Option<&'a mut Admin>,
+    pub log: &'a Logger,
+}
+
+impl<C: Core> Reloader<'_, C> {
+    pub fn use_update(&mut self, update: Update, now: u64) {
         let what = |name| vec![("what", Value::text(name))];
         match update {
             Update::Access(found) => {
@@ -31,13 +41,7 @@ impl<C: Core> Server<C> {
                         of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
                     }
                     Door::Status => self.web.guards.pages.iter_mut().for_each(|guard| guard.replace(&secrets)),
-                    Door::Peers => {
-                        // A relay may have been opened with the secret that is gone.
-                        if self.core.peers_mut().is_some_and(|peers| peers.use_secrets(&secrets)) {
-                            self.close_relays();
-                            self.end_relayed(now);
-                        }
-                    }
+                    Door::Peers => self.core.node().into_iter().for_each(|node| node.use_peer_secrets(&secrets, now)),
                 }
                 for warning in secrets::weak(&secrets) {
                     self.log.always(Level::Warning, "settings", &warning, Vec::new());
@@ -50,8 +54,8 @@ impl<C: Core> Server<C> {
             Update::Tls(file, tls) => {
                 match file {
                     files::ADMIN_TLS => self.admin.iter_mut().for_each(|admin| admin.tls = Some(tls.configs.clone())),
-                    files::PEER_TLS => self.core.peers_mut().into_iter().for_each(|peers| peers.use_tls(&tls)),
-                    _ => self.tls = Some(tls.configs),
+                    files::PEER_TLS => peers(self.core).into_iter().for_each(|peers| peers.use_tls(&tls)),
+                    _ => self.clients.tls = Some(tls.configs),
                 }
                 let expiries = &mut self.web.process.expiries;
                 expiries.retain(|(old, _)| tls.expiries.iter().all(|(new, _)| new != old));
