@@ -7,45 +7,78 @@ from collections.abc import Iterator
 from pathlib import Path
 
 SOURCES = Path(__file__).parents[2] / "server/engine/ticketingd/src"
-# From the top down. The modules of one layer may not use each other.
-LAYERS = (
-    "cli",
-    "banner certificates environment tool",
-    "driver",
-    "http",
-    "console",
-    "status metrics",
-    "admin",
-    "backend settings",
-    "failure",
-)
-_DEPTHS = {name: depth for depth, layer in enumerate(LAYERS) for name in layer.split()}
+# The layers of each folder, from the top down. The modules of one layer may not use each other, and
+# a folder's `mod.rs` is above them all. A folder that isn't listed counts as one module.
+LAYERS = {
+    "": (
+        "lib main",
+        "cli",
+        "admin_cli banner certificates environment",
+        "driver",
+        "http",
+        "console",
+        "status metrics",
+        "admin",
+        "backend settings",
+        "failure",
+    ),
+    "driver": ("reloading", "clients http", "core", "node", "os"),
+    "driver/clients": ("pace queues",),
+    "driver/http": ("admin web", "console"),
+    "driver/node": (
+        "node_driver",
+        "node_health open_node real_io snapshot_waiters",
+        "network_health",
+        "disk peers",
+    ),
+    "driver/os": ("listener signals", "shortage socket threads", "memory source system"),
+    "driver/reloading": ("reloader", "files"),
+}
+_DEPTHS = {
+    folder: {name: depth for depth, layer in enumerate(layers) for name in layer.split()}
+    for folder, layers in LAYERS.items()
+}
+_GROUP = re.compile(r"([\w:]+::)\{([^{}]*)\}")
 
 
-def _named(text: str, nesting: int) -> Iterator[str]:
-    """Yield each name that follows the crate's root in a path. `nesting` supers lead there too."""
+def _paths(text: str, module: list[str]) -> Iterator[list[str]]:
+    """Yield each path that a module's text names, starting at the crate's root."""
     code = re.sub(r"^\s*//.*", "", text, flags=re.MULTILINE)
-    root = rf"\b(?:crate::|(?:super::){{{nesting}}})"
-    for name, group in re.findall(root + r"(?:(\w+)|\{([^;]*)\};)", code):
-        yield from re.findall(r"(?:^|,)\s*(\w+)", name or _without_groups(group))
+    while _GROUP.search(code):
+        code = _GROUP.sub(lambda it: ",".join(it[1] + x.strip() for x in it[2].split(",")), code)
+    inside = module
+    for line in code.splitlines():
+        if inline := re.match(r"(?:pub\S* )?mod (\w+) \{$", line):
+            inside = [*module, inline[1]]
+        elif line == "}":
+            inside = module
+        for start, rest in re.findall(r"\b(crate::|(?:super::)+)([\w:*]*)", line):
+            base = [] if start == "crate::" else inside[: -start.count("super")]
+            yield base + [name for name in rest.split("::") if name]
 
 
-def _without_groups(text: str) -> str:
-    flatter = re.sub(r"\{[^{}]*\}", "", text)
-    return text if flatter == text else _without_groups(flatter)
+def _problems_of(module: list[str], paths: list[list[str]]) -> Iterator[str]:
+    for level, own in enumerate(module):
+        folder = module[:level]
+        if (depths := _DEPTHS.get("/".join(folder))) is None:
+            return
+        if own not in depths:
+            yield f"has no layer; add {own} to tools/lint/ticketingd_layers.py"
+            return
+        names = {path[level] for path in paths if path[:level] == folder and path[level:]}
+        for used in sorted(names - {own}):
+            # All modules may use what `lib.rs` itself defines.
+            if (folder or used in depths) and depths.get(used, -1) <= depths[own]:
+                yield f"uses {used}, which is not below {own}"
 
 
 def problems(sources: Path = SOURCES) -> Iterator[str]:
     """Yield a message for each use of a module that isn't lower, and each file without a layer."""
     for file in sorted(sources.rglob("*.rs")):
         path = file.relative_to(sources)
-        modules = [part for part in path.with_suffix("").parts if part != "mod"]
-        if (own := modules[0]) in _DEPTHS:
-            for used in sorted(set(_named(file.read_text("utf-8"), len(modules))) - {own}):
-                if used in _DEPTHS and _DEPTHS[used] <= _DEPTHS[own]:
-                    yield f"{path.as_posix()} uses {used}, which is not below {own}"
-        elif own not in ("lib", "main"):
-            yield f"{path.as_posix()} has no layer; add {own} to tools/lint/ticketingd_layers.py"
+        module = [part for part in path.with_suffix("").parts if part != "mod"]
+        for problem in _problems_of(module, list(_paths(file.read_text("utf-8"), module))):
+            yield f"{path.as_posix()} {problem}"
 
 
 if __name__ == "__main__":
