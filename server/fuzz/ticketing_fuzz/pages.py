@@ -14,7 +14,7 @@ from ticketing_server.admin.service.actions import Actions
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.admin.service.host import Host
 from ticketing_server.dispatcher.memory import StandaloneDispatcher
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.web.history import History

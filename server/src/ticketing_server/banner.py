@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 
-from ticketing_server.driver.log import Value, readable
+from ticketing_server.driver.logger import Value, readable
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_server.serve import Service
 from ticketing_server.settings import hints

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.driver.clients.listener import Server
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.reloading import Access, AccessFiles, CertificateFiles, SecretFile, Watched
 from ticketing_server.settings import access

@@ -25,7 +25,7 @@ from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.disk.nesting import refuse_if_nested
 from ticketing_server.driver.event_log import TopSecrets, log_dispatcher_event
 from ticketing_server.driver.guard import guard
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DISK
 from ticketing_server.driver.table_choice import choose_table

@@ -39,7 +39,7 @@ from ticketing_server.banner import ready_lines
 from ticketing_server.dispatcher.interface import Counters
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.driver.event_loop import loop_factory
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.ports import free_ports as free_ports
 from ticketing_server.serve import Service
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV

@@ -10,7 +10,7 @@ import grpc
 import grpc.aio
 from google.protobuf.message_factory import GetMessageClass
 from ticketing_server.admin import admin_pb2 as pb
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.serve import Service
 from ticketing_server.settings.load import gather, load
 

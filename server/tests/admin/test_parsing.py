@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from ticketing_server.admin.cli import parsing
-from ticketing_server.driver.log import escape
+from ticketing_server.driver.logger import escape
 
 
 @given(st.binary(min_size=1, max_size=128))

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from ticketing_server.driver.event_log import log_dispatcher_event
-from ticketing_server.driver.log import (
+from ticketing_server.driver.logger import (
     BURST_LINES,
     LINES_PER_S,
     EventLog,

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.event_log import USAGE_FRESH_S, TopSecrets
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.testing import ServerThread
 
 from tests.plain_client import PlainClient

@@ -13,7 +13,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from ticketing_server.driver.log import BURST_LINES
+from ticketing_server.driver.logger import BURST_LINES
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.serve import BindError
 from ticketing_server.settings.load import SettingsError

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterator
 
 from ticketing_server.dispatcher.interface import Usage
-from ticketing_server.driver.log import EventLog, Value
+from ticketing_server.driver.logger import EventLog, Value
 from ticketing_server.driver.walker import Walker
 from ticketing_server.table.reports import GRACE_TOO_SHORT, Event
 

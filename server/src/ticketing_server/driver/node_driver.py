@@ -27,8 +27,8 @@ from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_snaps
 from ticketing_server.driver.disk.space import Space
 from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.driver.disk.writer import Events, LogGone, Writer
-from ticketing_server.driver.network_watch import Log
-from ticketing_server.driver.node_watch import NodeWatch
+from ticketing_server.driver.network_health import Log
+from ticketing_server.driver.node_health import NodeWatch
 from ticketing_server.driver.open_node import open_node
 from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers

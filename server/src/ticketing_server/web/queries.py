@@ -21,7 +21,7 @@ from ticketing_server.dispatcher.interface import (
     TicketInfo,
     WaiterInfo,
 )
-from ticketing_server.driver.log import escape, unescape
+from ticketing_server.driver.logger import escape, unescape
 from ticketing_server.driver.walker import Walker
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 from ticketing_server.web.costly import CHEAP_S, FRESH_FOR_COSTS

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
-from ticketing_server.driver.log import escape
+from ticketing_server.driver.logger import escape
 from ticketing_server.web.assets import Asset, load_assets
 from ticketing_server.web.metrics import MetricsPage, ServerState
 

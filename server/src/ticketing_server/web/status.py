@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ticketing_server.dispatcher.interface import Counters, Dispatcher, TicketInfo, WaiterInfo
-from ticketing_server.driver.log import escape
+from ticketing_server.driver.logger import escape
 from ticketing_server.protocol.constants_gen import HOLDER_LIMIT_SHARED
 from ticketing_server.web.metrics import ServerState
 from ticketing_server.web.metrics_node import status_fields

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ticketing_server.driver.log import escape, readable
+from ticketing_server.driver.logger import escape, readable
 from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import WAIT_S, eventually

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from ticketing_server.driver.log import escape
+from ticketing_server.driver.logger import escape
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.web.status import ITEMS_MAX
 

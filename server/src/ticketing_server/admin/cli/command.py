@@ -34,7 +34,7 @@ from ticketing_server.admin.cli.parsing import (
 )
 from ticketing_server.admin.cli.set_aside import set_aside
 from ticketing_server.admin.cli.target import DEFAULT_ADDRESS, SECRET_FILE_ENV
-from ticketing_server.driver.log import escape
+from ticketing_server.driver.logger import escape
 from ticketing_server.settings import hints
 from ticketing_server.settings.load import ADMIN_ADDRESS_ENV, ADMIN_SECRET_ENV
 

@@ -21,7 +21,7 @@ from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, USAGE, AdminError, NotFound
 from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.driver.log import readable
+from ticketing_server.driver.logger import readable
 
 PAGE_MAX = 5_000
 _RELEASES_AT_ONCE = 8

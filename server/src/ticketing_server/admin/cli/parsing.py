@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from ticketing_server.admin.cli.errors import USAGE, AdminError
-from ticketing_server.driver.log import unescape
+from ticketing_server.driver.logger import unescape
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 from ticketing_server.settings.as_written import repaired, stray_directory, trimmed, unexpanded
 from ticketing_server.settings.values import count, parse_duration_ms, parse_path

@@ -17,7 +17,7 @@ from ticketing_server.admin.cli.errors import DIRECTORY, USAGE, AdminError
 from ticketing_server.admin.cli.offline import explaining_errors, not_a_data_directory
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.syncing import sync_all
-from ticketing_server.driver.log import readable
+from ticketing_server.driver.logger import readable
 from ticketing_server.protocol import formats_gen as formats
 from ticketing_server.settings.permissions import dangling_link
 from ticketing_server.storage import stop_files

@@ -10,7 +10,7 @@ from typing import Any
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.cluster.serving import fingerprint
-from ticketing_server.driver.log import defused, escape, readable
+from ticketing_server.driver.logger import defused, escape, readable
 from ticketing_server.protocol.constants_gen import HOLDER_LIMIT_SHARED
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED, USAGE, AdminError, NotFound
 from ticketing_server.admin.cli.target import Target
-from ticketing_server.driver.log import defused
+from ticketing_server.driver.logger import defused
 from ticketing_server.settings import chains
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.tls import TlsError, read_for_grpc

@@ -11,7 +11,7 @@ import shlex
 
 from ticketing_server.admin.service.host import CantDo, Host, NodeInfo
 from ticketing_server.dispatcher.interface import TicketInfo
-from ticketing_server.driver.log import Value, readable
+from ticketing_server.driver.logger import Value, readable
 
 REASON_CHARS_MAX = 200
 COMMIT_TIMEOUT_S = 5.0

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from ticketing_server.admin.guard import Guard, bearer
 from ticketing_server.admin.service.actions import REASON_CHARS_MAX, Actions, Refusal
-from ticketing_server.driver.log import readable, unescape
+from ticketing_server.driver.logger import readable, unescape
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.web.site import Request, Response, refused
 

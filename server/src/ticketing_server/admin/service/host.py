@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol
 
 from ticketing_server.dispatcher.interface import Counters, Dispatcher
-from ticketing_server.driver.log import EventLog
+from ticketing_server.driver.logger import EventLog
 from ticketing_server.driver.walker import Walker
 from ticketing_server.web.metrics import ServerState
 

@@ -10,7 +10,7 @@ from ticketing_server.admin.service import answers
 from ticketing_server.admin.service.actions import REASON_CHARS_MAX, Actions, Refusal
 from ticketing_server.admin.service.host import CantDo, Host
 from ticketing_server.dispatcher.interface import Page
-from ticketing_server.driver.log import Value
+from ticketing_server.driver.logger import Value
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 
 LIMIT_DEFAULT, LIMIT_MAX = 100, 5_000

@@ -12,7 +12,7 @@ from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.serving import DISK_FULL
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
-from ticketing_server.driver.network_watch import Log, NetworkWatch, too_far
+from ticketing_server.driver.network_health import Log, NetworkWatch, too_far
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.raft.state import LEADER
 from ticketing_server.settings.permissions import inode_hint
