@@ -22,7 +22,7 @@ from ticketing_server.storage.store import Opened, Sizes
 from ticketing_sim.node_view import RaftView, ReplicaView
 
 _Calls = list[tuple[str, tuple[Any, ...]]]
-"""The calls to a `Machine`, as names and arguments."""
+"""The calls to a `NodeIo`, as names and arguments."""
 _Values = tuple[object, ...]
 
 RAFT_STATE: list[str]

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from ticketing_server.cluster import entries
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.dispatcher.interface import Output, Peer
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol import auth, session_v3
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
@@ -60,7 +60,7 @@ class Play:
 
     def __init__(self, protocols: tuple[int, ...]) -> None:
         self.now = _DAY_NS
-        self.dispatcher = StandaloneDispatcher(1, {4: Session, 3: SessionV3})
+        self.dispatcher = MemoryDispatcher(1, {4: Session, 3: SessionV3})
         self.dispatcher.configure(LIMITS, (SECRET, RESTRICTED), self.now)
         self._protocols = protocols
         self._numbers = [0] * CONNECTIONS

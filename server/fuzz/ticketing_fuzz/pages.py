@@ -13,8 +13,8 @@ from typing import Any, cast
 from ticketing_server.admin.service.actions import Actions
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.admin.service.host import Host
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.dispatcher.memory import MemoryDispatcher
+from ticketing_server.driver.logger import Logger
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.web.history import History
@@ -32,14 +32,14 @@ EOF, PAUSE, RESUME = 1, 2, 3
 If a step has any other code, its data is fed to the connection.
 """
 _LOOP = asyncio.new_event_loop()
-_DISPATCHER = StandaloneDispatcher(1, {})
+_DISPATCHER = MemoryDispatcher(1, {})
 _STATE = ServerState("0", "python", Limits())
 _HOST = Host(
     dispatcher=_DISPATCHER,
     counters=_DISPATCHER.counters,
     begin_turn=lambda: 1,
     state=_STATE,
-    log=EventLog(lambda line: None),
+    log=Logger(lambda line: None),
     ask_stop=lambda: None,
     is_ready=lambda: True,
     uptime_s=lambda: 1.0,

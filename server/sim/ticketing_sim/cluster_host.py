@@ -49,7 +49,7 @@ _GOOD_REASONS = ("was removed", "belongs to cluster", REASONS[RETIRED])
 class ClusterHost(Host):
     """A simulated node that can be restarted or given a new disk.
 
-    Implements `effects.Machine`.
+    Implements `effects.NodeIo`.
     """
 
     node: Node
@@ -239,14 +239,14 @@ class ClusterHost(Host):
         self.reads_clients = node.reads_clients
 
     def write_stop_file(self, name: str) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if name == RETIRED and not self.is_reverted:
             raise Broken(f"{self.name} takes itself for reverted, but has lost nothing")
         self.world.count(f"node {name}")
         self._program.write_stop_file(self.directory, name)
 
     def end(self, reason: str) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if not any(good in reason for good in _GOOD_REASONS):
             raise Broken(f"{self.name} stops: {reason}")
         self.world.count("node stopped itself")
@@ -270,7 +270,7 @@ class ClusterHost(Host):
     # Snapshots
 
     def make_snapshot(self, index: int) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self.later(self.random.randrange(5, 400) * MS, "snapshot made", self._snapshot_made, index)
 
     def _snapshot_made(self, index: int) -> None:
@@ -292,14 +292,14 @@ class ClusterHost(Host):
         self.node.snapshot_made(index, checksum, file, now_ns)
 
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self.world.count("snapshot made")
         self.writer.put(Write([], snapshot=(snapshot, file, base_index)))
 
     # The disk
 
     def save(self, save: Save, install: bytes | None) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         raft = self.node.raft
         self.history.raft_checks.saved(raft, save)
         if save.entries and save.entries[0].index <= self._last_saved and save.snapshot is None:
@@ -310,11 +310,11 @@ class ClusterHost(Host):
         self.writer.put(Write([save], install))
 
     def store_cluster_id(self, cluster_id: bytes) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self.writer.put(Write([], write_file=partial(self.writer.store.note_cluster, cluster_id)))
 
     def store_succession(self, succession: Succession) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         write_file = partial(self._program.write_replaced, self.directory, succession)
         self.writer.put(Write([], write_file=write_file))
 
@@ -339,13 +339,13 @@ class ClusterHost(Host):
     # Peers
 
     def send(self, message: Message | Found) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self.has_work_on_its_way |= isinstance(message, Append) and bool(message.entries)
         self.history.raft_checks.sent(message)
         self.cluster.send(self, message)
 
     def send_snapshot(self, message: InstallSnapshot) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         file = self._file_of(message.snapshot)
         if file is None:
             self.cluster.snapshot_lost(self, message.to)
@@ -361,7 +361,7 @@ class ClusterHost(Host):
             return None
 
     def disconnect(self, node_id: int, reason: str) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self.cluster.disconnect(self, node_id)
 
     def receive(self, sender: int, data: bytes) -> None:

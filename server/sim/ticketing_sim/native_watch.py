@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table import batches
@@ -19,7 +19,7 @@ class NativeWatch:
     """Wraps a dispatcher's inbox in order to record each batch of commands."""
 
     def __init__(
-        self, dispatcher: StandaloneDispatcher, check: Callable[[LockTable, int, list[Run]], None]
+        self, dispatcher: MemoryDispatcher, check: Callable[[LockTable, int, list[Run]], None]
     ) -> None:
         """Install the proxy in `dispatcher`.
 

@@ -7,7 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from ticketing_server.dispatcher.interface import Output
-from ticketing_server.dispatcher.memory import StandaloneDispatcher, first_token
+from ticketing_server.dispatcher.memory import MemoryDispatcher, first_token
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import SessionV3
@@ -31,7 +31,7 @@ class StandaloneHost(Host):
     After a restart, it grants no locks until all earlier leases have expired.
     """
 
-    dispatcher: StandaloneDispatcher
+    dispatcher: MemoryDispatcher
 
     def __init__(
         self, world: World, name: str, clock: Clock, random: Random, limits: Limits
@@ -44,7 +44,7 @@ class StandaloneHost(Host):
     def start(self) -> None:
         """Start the server, or restart it after a crash."""
         self.is_alive = True
-        self.dispatcher = dispatcher = StandaloneDispatcher(
+        self.dispatcher = dispatcher = MemoryDispatcher(
             first_token(self.clock.wall_ms()), {3: SessionV3, 4: Session}, self.world.draw_table()
         )
         self.dispatcher.configure(self.limits, self.world.secrets, self.clock.now_ns())

@@ -89,7 +89,7 @@ def text(running: Service) -> str:
             # Only a standalone server shows its fingerprint here. A cluster's fingerprint is logged
             # instead, once the cluster has been created.
             rows.append(("", f"its clients need the fingerprint {FINGERPRINT_STANDALONE.hex()}"))
-    rows += [*_mode(running), ("engine", _engine(running))]
+    rows += [*_mode(running), ("engine", _lock_table(running))]
     rows += [("secret", _secrets(running)), *_try_it(running)]
     rows.append(("console", console_url(running) or "off"))
     if running.admin_addresses:
@@ -140,12 +140,12 @@ def _secrets(running: Service) -> str:
     return f"set ({', '.join(names)})"
 
 
-def _engine(running: Service) -> str:
+def _lock_table(running: Service) -> str:
     if running.state.engine == "native":
         return "native: the compiled lock table"
     if running.settings.engine == "python":
         return "python: chosen with --engine"
-    return f"python: the faster, compiled lock table is missing; {hints.install_engine()}"
+    return f"python: the faster, compiled lock table is missing; {hints.install_compiled_table()}"
 
 
 def _try_it(running: Service) -> list[tuple[str, str]]:

@@ -24,7 +24,7 @@ from typing import NoReturn
 from ticketing_server import __version__, banner, certificates
 from ticketing_server.driver import process as service
 from ticketing_server.driver.event_loop import loop_factory
-from ticketing_server.driver.logger import EventLog, LineWriter, logs_to_journal, with_priority
+from ticketing_server.driver.logger import Logger, LineWriter, logs_to_journal, with_priority
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK
 from ticketing_server.serve import BindError, DiskError, Service
 from ticketing_server.settings import hints, memory, memory_caps
@@ -79,7 +79,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         writer = LineWriter()
     except RuntimeError as error:
         return _refuse(error)
-    log = EventLog(
+    log = Logger(
         writer.write,
         style=settings.log_format,
         level=settings.log_level,
@@ -98,7 +98,7 @@ def _serve(
     given: Given,
     settings: Settings,
     make_loop: Callable[[], asyncio.AbstractEventLoop] | None,
-    log: EventLog,
+    log: Logger,
     only_check: bool,
 ) -> tuple[int, str]:
     """Run the server. Return the exit code, and its reason unless the log has that already."""
@@ -282,7 +282,7 @@ def _settings_text(given: Given, settings: Settings) -> str:
     return "".join(f"{name:<20} {value:<28} {source}\n" for name, value, source in rows)
 
 
-async def _run(settings: Settings, log: EventLog, *, only_check: bool) -> int:
+async def _run(settings: Settings, log: Logger, *, only_check: bool) -> int:
     too_large = memory.cap_warning(settings, memory_caps.of_container() + memory_caps.of_process())
     for warning in (*settings.warnings, too_large, service.raise_file_limit(settings.limits)):
         if warning:
@@ -344,7 +344,7 @@ async def _abandon_start(running: Service) -> None:
     os._exit(running.exit_code)
 
 
-def _announce(running: Service, log: EventLog) -> None:
+def _announce(running: Service, log: Logger) -> None:
     if running.settings.log_format == "json":
         log.always("info", "started", banner.fields(running))
     else:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.driver.clients.listener import Server
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.driver.logger import Logger
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.reloading import Access, AccessFiles, CertificateFiles, SecretFile, Watched
 from ticketing_server.settings import access
@@ -29,7 +29,7 @@ from ticketing_server.web.site import Site
 
 if TYPE_CHECKING:
     from ticketing_server.admin.service.listening import AdminServer, AdminTls
-    from ticketing_server.driver.node_driver import ClusterDriver
+    from ticketing_server.driver.node_driver import NodeDriver
 
 _Keys = TypeVar("_Keys", str, tuple[Secret, ...])
 _WHAT = {
@@ -43,7 +43,7 @@ _WHAT = {
 class Reloader:
     """The components that use secrets and certificates."""
 
-    log: EventLog
+    log: Logger
     state: ServerState
     server: Server
     tls: TlsReloader | None
@@ -51,7 +51,7 @@ class Reloader:
     console_actions: ConsoleActions
     admin: AdminServer | None
     keyring: Keyring | None
-    driver: ClusterDriver | None
+    driver: NodeDriver | None
 
     def watchers(self, settings: Settings) -> list[Watched]:
         """Return a watcher for each file that can be read again, and add them to the metrics."""

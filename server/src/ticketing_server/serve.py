@@ -25,7 +25,7 @@ from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.disk.nesting import refuse_if_nested
 from ticketing_server.driver.event_log import TopSecrets, log_dispatcher_event
 from ticketing_server.driver.guard import guard
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.driver.logger import Logger
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DISK
 from ticketing_server.driver.table_choice import choose_table
@@ -48,7 +48,7 @@ from ticketing_server.web.status import StatusPage
 
 if TYPE_CHECKING:
     from ticketing_server.admin.service.listening import AdminServer
-    from ticketing_server.driver.node_driver import ClusterDriver
+    from ticketing_server.driver.node_driver import NodeDriver
 
 LAG_INTERVAL_S = 0.5
 LAG_SAMPLES = 20
@@ -67,7 +67,7 @@ class DiskError(Exception):
 class Service:
     """A complete server. Call its methods only from its event loop."""
 
-    def __init__(self, settings: Settings, log: EventLog, *, only_check: bool = False) -> None:
+    def __init__(self, settings: Settings, log: Logger, *, only_check: bool = False) -> None:
         """Load the TLS files and open the data directory. The server doesn't listen yet.
 
         Raise SettingsError, TlsError, `UnusableDirectory` or `DiskError` if this fails. If
@@ -230,7 +230,7 @@ class Service:
 
     # Cluster node
 
-    def _make_driver(self) -> ClusterDriver | None:
+    def _make_driver(self) -> NodeDriver | None:
         path = self.settings.data_dir
         if path is None:
             return None
@@ -244,10 +244,10 @@ class Service:
             refuse_if_nested(path)
             return None
         # Imported lazily, so that a server in memory mode starts faster and uses less memory.
-        from ticketing_server.driver.node_driver import ClusterDriver
+        from ticketing_server.driver.node_driver import NodeDriver
 
         try:
-            return ClusterDriver(
+            return NodeDriver(
                 self.settings, self._on_node_event, self._fail, only_check=self._only_check
             )
         except OSError as error:
@@ -256,7 +256,7 @@ class Service:
             reason = (error.strerror or str(error)) + inode_hint(path, error)
             raise DiskError(f"data directory {path} can't be read or written: {reason}") from error
 
-    def _start_relays(self, driver: ClusterDriver) -> None:
+    def _start_relays(self, driver: NodeDriver) -> None:
         if driver.peers is not None and driver.peers.settings.protection:
             from ticketing_server.driver.relays.relays import Relays
 

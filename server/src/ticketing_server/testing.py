@@ -39,7 +39,7 @@ from ticketing_server.banner import ready_lines
 from ticketing_server.dispatcher.interface import Counters
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.driver.event_loop import loop_factory
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.driver.logger import Logger
 from ticketing_server.ports import free_ports as free_ports
 from ticketing_server.serve import Service
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
@@ -211,7 +211,7 @@ class ServerThread(_TestServer):
 
     async def _serve(self, settings: Settings) -> None:
         self._loop = asyncio.get_running_loop()
-        log = EventLog(self.log_lines.append, style=settings.log_format, level=settings.log_level)
+        log = Logger(self.log_lines.append, style=settings.log_format, level=settings.log_level)
         service = Service(settings, log)
         self._stop = service.stop_asked
         await service.start()

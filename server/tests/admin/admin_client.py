@@ -10,7 +10,7 @@ import grpc
 import grpc.aio
 from google.protobuf.message_factory import GetMessageClass
 from ticketing_server.admin import admin_pb2 as pb
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.driver.logger import Logger
 from ticketing_server.serve import Service
 from ticketing_server.settings.load import gather, load
 
@@ -42,7 +42,7 @@ async def serving(env: dict[str, str] | None = None, **settings: str) -> AsyncIt
     lines: list[str] = []
     service = Service(
         load(gather({name: [text] for name, text in given.items()}, env or {})),
-        EventLog(lines.append),
+        Logger(lines.append),
     )
     await service.start()
     try:

@@ -13,7 +13,7 @@ import ticketing.sync
 from ticketing_server.admin.cli.errors import USAGE
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.driver.node_driver import ClusterDriver
+from ticketing_server.driver.node_driver import NodeDriver
 from ticketing_server.settings import hints
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.testing import ServerThread
@@ -65,17 +65,17 @@ def test_without_grpc_the_command_says_what_to_install() -> None:
 def test_a_backup_contains_the_index_that_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    backup, snapshot_now = tmp_path / "backup", ClusterDriver.snapshot_now
+    backup, snapshot_now = tmp_path / "backup", NodeDriver.snapshot_now
     first = ServerThread(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "data"))
     with first as server, ticketing.sync.connect(server.url) as client:
 
-        async def overtaken(driver: ClusterDriver) -> bytes:
+        async def overtaken(driver: NodeDriver) -> bytes:
             file = await snapshot_now(driver)
             await asyncio.to_thread(lambda: client.acquire("later").release())
             return file
 
         client.acquire("key").release()
-        monkeypatch.setattr(ClusterDriver, "snapshot_now", overtaken)
+        monkeypatch.setattr(NodeDriver, "snapshot_now", overtaken)
         reported = from_json("snapshot", str(backup), *at(server))["state"]
     meta, _ = snapshot_file.decode(backup.read_bytes())
     assert reported["index"] <= meta.index

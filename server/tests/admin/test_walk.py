@@ -13,7 +13,7 @@ from struct import pack
 import pytest
 from ticketing_server.dispatcher import queries
 from ticketing_server.dispatcher.interface import KeyPage, Page, TicketInfo, WaiterInfo
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND, FORCE_RELEASE
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
@@ -28,7 +28,7 @@ class Table:
     """A dispatcher whose lock table is driven directly, bypassing client sessions."""
 
     def __init__(self) -> None:
-        self.dispatcher = StandaloneDispatcher(1 << 40, {4: Session})
+        self.dispatcher = MemoryDispatcher(1 << 40, {4: Session})
         self.dispatcher.configure(Limits(), (), 0)
         self.link = Link(0, 1, b"\1" * 8)
         self._requests = 0

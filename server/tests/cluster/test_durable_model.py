@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.dispatcher.interface import Output, Peer
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, SessionV3
@@ -33,7 +33,7 @@ class Both:
         self.network.connect()
         self.network.run(6 * SECOND)
         sessions = {3: SessionV3, 4: Session}
-        self.plain = StandaloneDispatcher(WALL_MS << 20, sessions)
+        self.plain = MemoryDispatcher(WALL_MS << 20, sessions)
         self.plain.configure(LIMITS, (Named("test", SECRET),), self.network.now)
         self.deadline: int | None = None
         self.heard: dict[int, list[Output]] = {}

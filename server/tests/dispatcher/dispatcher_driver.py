@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ticketing_server.dispatcher.interface import Output, Peer
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
 from ticketing_spec import load_spec
@@ -66,7 +66,7 @@ class Driver:
 
     def __init__(self, limits: Limits | None = None, *secrets: Named) -> None:
         self.now = 1000 * SECOND
-        self.dispatcher = StandaloneDispatcher(FIRST_TOKEN, {4: Session})
+        self.dispatcher = MemoryDispatcher(FIRST_TOKEN, {4: Session})
         self.configure(limits or Limits(), *secrets)
         self.peers: dict[int, Peered] = {}
         self.deadline: int | None = None

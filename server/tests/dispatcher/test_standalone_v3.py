@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from ticketing_server.dispatcher.interface import Peer
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import SessionV3
@@ -28,7 +28,7 @@ class Bench:
     """A test rig that runs a dispatcher on a manual clock and records each connection's output."""
 
     def __init__(self, **limits: int) -> None:
-        self.dispatcher = StandaloneDispatcher(1000, {3: SessionV3, 4: Session})
+        self.dispatcher = MemoryDispatcher(1000, {3: SessionV3, 4: Session})
         self.now_ns = 5 * SECOND
         self.dispatcher.configure(replace(Limits(), **limits), [Named("s", SECRET)], self.now_ns)
         self.said: dict[int, bytes] = {}

@@ -15,7 +15,7 @@ from ticketing_server.driver.event_log import log_dispatcher_event
 from ticketing_server.driver.logger import (
     BURST_LINES,
     LINES_PER_S,
-    EventLog,
+    Logger,
     LineWriter,
     escape,
     readable,
@@ -28,9 +28,9 @@ from tests.patience import WAIT_S
 WHEN = datetime(2030, 1, 2, 3, 4, 5, 678_000, tzinfo=UTC)
 
 
-def make_log(style: str = "text", level: str = "info") -> tuple[EventLog, list[str]]:
+def make_log(style: str = "text", level: str = "info") -> tuple[Logger, list[str]]:
     lines: list[str] = []
-    return EventLog(lines.append, style=style, level=level, wall_clock=lambda: WHEN), lines
+    return Logger(lines.append, style=style, level=level, wall_clock=lambda: WHEN), lines
 
 
 class TestEscape:

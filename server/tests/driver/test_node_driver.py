@@ -15,7 +15,7 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.driver import node_driver as cluster_driver
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed
-from ticketing_server.driver.node_driver import ClusterDriver
+from ticketing_server.driver.node_driver import NodeDriver
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import Snapshot
@@ -193,7 +193,7 @@ def test_a_disk_that_hangs_does_not_keep_a_stopping_server(
 def test_a_slow_disk_is_named_in_the_log_and_in_the_health_summary(tmp_path: Path) -> None:
     def report_a_slow_sync(service: Service) -> tuple[str, str]:
         assert service.driver is not None
-        service.driver.watch.synced(2.0)
+        service.driver.health.synced(2.0)
         return health(service.state)
 
     with ServerThread(data_dir=str(tmp_path)) as server:
@@ -254,7 +254,7 @@ def test_a_directory_that_this_user_may_not_write(
     def refuse(*arguments: object, **options: object) -> None:
         raise PermissionError(errno.EACCES, "Permission denied")
 
-    monkeypatch.setattr(ClusterDriver, "__init__", refuse)
+    monkeypatch.setattr(NodeDriver, "__init__", refuse)
     with pytest.raises(UnusableDirectory, match="Permission denied for the user "):
         ServerThread(data_dir=str(tmp_path)).start()
 

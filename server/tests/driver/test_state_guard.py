@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from ticketing_server.cluster.serving import Serving
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.driver.guard import guard
 from ticketing_server.testing import ServerThread
 
@@ -26,7 +26,7 @@ CALLED_BY: dict[str, Callable[[socket.socket], object]] = {
     "end_turn": lambda client: None,
 }
 """Maps each dispatcher method to the client action that triggers it."""
-MODES = {"memory": StandaloneDispatcher, "durable": Serving}
+MODES = {"memory": MemoryDispatcher, "durable": Serving}
 
 
 def broken(*_: object) -> None:

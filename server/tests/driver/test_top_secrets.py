@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.event_log import USAGE_FRESH_S, TopSecrets
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.driver.logger import Logger
 from ticketing_server.testing import ServerThread
 
 from tests.plain_client import PlainClient
@@ -40,7 +40,7 @@ def test_a_count_is_reused_and_only_one_runs_at_a_time() -> None:
 
     async def main() -> None:
         async with asyncio.TaskGroup() as tasks:
-            top = TopSecrets(EventLog(lines.append), usage, tasks.create_task)
+            top = TopSecrets(Logger(lines.append), usage, tasks.create_task)
             for now_s, count in ((0, 1), (USAGE_FRESH_S - 1, 1), (USAGE_FRESH_S, 2)):
                 assert top.fields({"resource": "held_keys"}, now_s)["top_count"] == count
             for now_s in (0, 2 * USAGE_FRESH_S):

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 from ticketing_server.dispatcher.base import PART_BYTES
-from ticketing_server.dispatcher.memory import PART_BYTES_OF_SETS, StandaloneDispatcher
+from ticketing_server.dispatcher.memory import PART_BYTES_OF_SETS, MemoryDispatcher
 from ticketing_server.table.compiled import CompiledTable
 
 from tests.dispatcher import dispatcher_driver, test_standalone_v3
@@ -28,9 +28,9 @@ del test_silence_of_a_client_that_is_late_means_nothing  # noqa: F821
 
 @pytest.fixture(autouse=True)
 def _native(monkeypatch: pytest.MonkeyPatch) -> None:
-    compiled = partial(StandaloneDispatcher, table_type=CompiledTable)
+    compiled = partial(MemoryDispatcher, table_type=CompiledTable)
     for module in (dispatcher_driver, test_standalone_v3):
-        monkeypatch.setattr(module, "StandaloneDispatcher", compiled)
+        monkeypatch.setattr(module, "MemoryDispatcher", compiled)
 
 
 def test_a_quiet_client_is_heard_while_others_cause_much_work() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from ticketing_server.dispatcher.interface import Counters
-from ticketing_server.driver.node_driver import ClusterDriver
+from ticketing_server.driver.node_driver import NodeDriver
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings.load import gather, load
 from ticketing_server.table.reports import Histogram
@@ -19,7 +19,7 @@ def test_every_metric_is_in_the_spec_and_no_other(tmp_path: Path) -> None:
     counters.secret_connections = {"blue": 0}
     state.reload_failing = lambda: {"tls": False}
     settings = load(gather({"data-dir": [str(tmp_path)]}, {}))
-    state.driver = ClusterDriver(settings, lambda *event: None, lambda code, reason: None)
+    state.driver = NodeDriver(settings, lambda *event: None, lambda code, reason: None)
     made = {
         family.name + ("_total" if family.type == "counter" else ""): family.type
         for family in CountersCollector(lambda: counters, state).collect()

@@ -1,6 +1,6 @@
 """Carries out the effects of a node in the order that Raft requires.
 
-Any program that runs a node creates an `Interpreter` and gives it a `Machine`, which does the I/O.
+Any program that runs a node creates an `Interpreter` and gives it a `NodeIo`, which does the I/O.
 The interpreter ends each of the node's turns. After each sync, the program reports the number of
 the last save that is on disk:
 
@@ -25,7 +25,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import Succession
 
 
-class Machine(Protocol):
+class NodeIo(Protocol):
     """Performs I/O for a node. Methods must not block on the disk or on a peer."""
 
     def send(self, message: Message | Found) -> None:
@@ -82,9 +82,9 @@ class Interpreter:
     A restarted node needs a new interpreter.
     """
 
-    def __init__(self, machine: Machine) -> None:
-        """Create an interpreter that uses `machine` for its I/O."""
-        self._machine = machine
+    def __init__(self, io: NodeIo) -> None:
+        """Create an interpreter that uses `io` for its I/O."""
+        self._io = io
         self._waiting: deque[_Waiting] = deque()
         """Outgoing messages that are waiting for a disk write to be synced.
 
@@ -109,22 +109,22 @@ class Interpreter:
         """
         if effects is NO_EFFECTS:
             return
-        machine = self._machine
+        io = self._io
         for node_id, reason in effects.disconnect:
             # This comes first, because the messages may have entries that an old peer can't read.
-            machine.disconnect(node_id, reason)
+            io.disconnect(node_id, reason)
         if effects.met_cluster:
-            machine.store_cluster_id(effects.met_cluster)
+            io.store_cluster_id(effects.met_cluster)
         if effects.succession is not None:
             # This comes before a snapshot, which may remove the first grant from the log.
-            machine.store_succession(effects.succession)
+            io.store_succession(effects.succession)
         # Send the messages before writing to disk, so that this node and its peers can write in
         # parallel.
         for message in effects.now:
             if isinstance(message, InstallSnapshot):
-                machine.send_snapshot(message)
+                io.send_snapshot(message)
             else:
-                machine.send(message)
+                io.send(message)
         save = effects.save
         if save is not None:
             if save.snapshot is not None:
@@ -132,18 +132,18 @@ class Interpreter:
                     raise AssertionError(f"no file for the snapshot of entry {save.snapshot.index}")
                 self._unstored = Compacted(save.snapshot, effects.install)
                 self._installed_by = save.number
-            machine.save(save, effects.install)
+            io.save(save, effects.install)
         if effects.after_sync:
             self._waiting.append(_Waiting(effects.after, effects.after_sync))
         if effects.compacted is not None:
             self._unstored, self._installed_by = effects.compacted, None
-            machine.store_snapshot(*effects.compacted, effects.base_index)
+            io.store_snapshot(*effects.compacted, effects.base_index)
         if effects.make_snapshot is not None:
-            machine.make_snapshot(effects.make_snapshot)
+            io.make_snapshot(effects.make_snapshot)
         if effects.stop is not None:
             if effects.stop.file:
-                machine.write_stop_file(effects.stop.file)
-            machine.end(effects.stop.reason)
+                io.write_stop_file(effects.stop.file)
+            io.end(effects.stop.reason)
 
     def synced(self, number: int) -> None:
         """Record that all writes up to `number` are on disk.
@@ -155,12 +155,12 @@ class Interpreter:
         waiting = self._waiting
         while waiting and waiting[0].after <= number:
             for message in waiting.popleft().messages:
-                self._machine.send(message)
+                self._io.send(message)
 
     def snapshot_written(
         self, node: ClusterNode, snapshot: Snapshot, is_stored: bool, now_ns: int
     ) -> None:
-        """Handle the result of `Machine.store_snapshot`. A turn must follow.
+        """Handle the result of `NodeIo.store_snapshot`. A turn must follow.
 
         Until the file is on disk, peers and backups get the copy in memory.
         """

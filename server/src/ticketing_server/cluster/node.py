@@ -233,7 +233,7 @@ class ClusterNode:
         return self._snapshots.failed(index)
 
     def snapshot_written(self, snapshot: Snapshot, is_stored: bool, now_ns: int) -> None:
-        """Handle the result of `Machine.store_snapshot`. After a failure, the node tries again."""
+        """Handle the result of `NodeIo.store_snapshot`. After a failure, the node tries again."""
         self._snapshots.written(snapshot, is_stored, now_ns)
 
     def snapshot_damaged(self, index: int, problem: str) -> None:

@@ -36,7 +36,7 @@ def first_token(unix_ms: int) -> int:
     return unix_ms << 20
 
 
-class StandaloneDispatcher(BaseDispatcher):
+class MemoryDispatcher(BaseDispatcher):
     """The memory-mode dispatcher; see `interface.Dispatcher`.
 
     `first_token` must be higher than any token granted by a previous server run.

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterator
 
 from ticketing_server.dispatcher.interface import Usage
-from ticketing_server.driver.logger import EventLog, Value
+from ticketing_server.driver.logger import Logger, Value
 from ticketing_server.driver.walker import Walker
 from ticketing_server.table.reports import GRACE_TOO_SHORT, Event
 
@@ -45,7 +45,7 @@ class TopSecrets:
 
     def __init__(
         self,
-        log: EventLog,
+        log: Logger,
         usage: Callable[[str], Iterator[Usage | None]],
         run: Callable[[Coroutine[None, None, None]], None],
     ) -> None:
@@ -87,7 +87,7 @@ def _top(usage: Usage) -> dict[str, Value]:
 
 
 def log_dispatcher_event(
-    log: EventLog, event: Event, now_s: float, top: TopSecrets | None = None
+    log: Logger, event: Event, now_s: float, top: TopSecrets | None = None
 ) -> None:
     """Write an event to the log. `now_s` is the current monotonic time in seconds."""
     level = _LEVELS.get(event.name, "warning")

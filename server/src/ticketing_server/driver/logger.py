@@ -85,7 +85,7 @@ class _Allowance:
     suppressed: int = 0
 
 
-class EventLog:
+class Logger:
     """Formats and rate-limits log lines. Thread-safe."""
 
     def __init__(

@@ -25,7 +25,7 @@ _MTU = (
     "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels"
 )
 
-Log = Callable[[str, str, dict[str, Any], str], None]
+LogEvent = Callable[[str, str, dict[str, Any], str], None]
 """A function that writes an event to the log. Its arguments are the event's level, name, fields and
 text."""
 
@@ -52,10 +52,10 @@ def _limit(timing: Timing) -> str:
     )
 
 
-class NetworkWatch:
+class NetworkHealth:
     """Watches the connections of one node."""
 
-    def __init__(self, node: ClusterNode, log: Log) -> None:
+    def __init__(self, node: ClusterNode, log: LogEvent) -> None:
         """Start with nothing logged."""
         self._node = node
         self._log = log

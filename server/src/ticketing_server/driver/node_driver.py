@@ -1,7 +1,7 @@
 """Connects a node to its disk, its peers and the snapshot subprocess.
 
 `ClusterNode` makes all the decisions but does no I/O. In each turn,
-`effects.Interpreter` tells `ClusterDriver` what to write and send, and the driver reports the
+`effects.Interpreter` tells `NodeDriver` what to write and send, and the driver reports the
 results back asynchronously. The driver runs on the same event loop as the client listener.
 """
 
@@ -27,8 +27,8 @@ from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_snaps
 from ticketing_server.driver.disk.space import Space
 from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.driver.disk.writer import Events, LogGone, Writer
-from ticketing_server.driver.network_health import Log
-from ticketing_server.driver.node_health import NodeWatch
+from ticketing_server.driver.network_health import LogEvent
+from ticketing_server.driver.node_health import NodeHealth
 from ticketing_server.driver.open_node import open_node
 from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers
@@ -62,10 +62,10 @@ _FSYNC_BOUNDS_NS = tuple(int(1e6 * ms) for ms in (0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 _SNAPSHOT_BOUNDS_NS = tuple(int(1e9 * s) for s in (0.1, 0.5, 1, 2.5, 5, 10, 30, 60, 300))
 
 
-class ClusterDriver:
+class NodeDriver:
     """Runs a node, managing its data directory and peer connections.
 
-    This class implements `effects.Machine`. After `start`, call its methods only from its event
+    This class implements `effects.NodeIo`. After `start`, call its methods only from its event
     loop.
     """
 
@@ -80,7 +80,7 @@ class ClusterDriver:
     def __init__(
         self,
         settings: Settings,
-        log: Log,
+        log: LogEvent,
         fail: Callable[[int, str], None],
         *,
         only_check: bool = False,
@@ -110,7 +110,7 @@ class ClusterDriver:
             raise
         for note in self._store.notes:
             self._log("warning", "data_dir", {"path": str(self._path)}, note)
-        self.watch = NodeWatch(self.node, self._path, log)
+        self.health = NodeHealth(self.node, self._path, log)
         self._begin_turn: Callable[[], int]
         self._writer: Writer | None = None
         self._loop: asyncio.AbstractEventLoop
@@ -147,7 +147,7 @@ class ClusterDriver:
         events = Events(call_soon, self._on_synced, self._on_full, self._on_failed)
         self._writer = Writer(self._store, events, self._directory.is_gone)
         if self.is_new:
-            self.watch.log_new_directory()
+            self.health.log_new_directory()
         threading.Thread(target=self._measure, name="wal-size", daemon=True).start()
         cluster = self.settings.cluster
         if cluster is not None and keys is not None:
@@ -158,13 +158,13 @@ class ClusterDriver:
             )  # fmt: skip
             self.peers = Peers(place, keys, self)
             await self.peers.start(bound)
-            self.watch.peers = self.peers
-        self._run(self.watch.run())
+            self.health.peers = self.peers
+        self._run(self.health.run())
         begin_turn()
 
     def not_ready(self) -> str:
         """Return the reason why this node isn't ready, or "" if it is ready."""
-        return self.watch.not_ready()
+        return self.health.not_ready()
 
     async def hand_over(self) -> None:
         """If this node is the leader, transfer leadership, waiting up to `TRANSFER_S` seconds."""
@@ -229,27 +229,27 @@ class ClusterDriver:
         return self.node.serving.reads_clients
 
     def store_cluster_id(self, cluster_id: bytes) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if self._writer is not None:
             self._writer.note_cluster(cluster_id)
 
     def store_succession(self, succession: Succession) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if self._writer is not None:
             self._writer.note_succession(succession)
 
     def send(self, message: Message | Found) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if self.peers is not None:
             self.peers.send(message)
 
     def disconnect(self, node_id: int, reason: str) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if self.peers is not None:
             self.peers.disconnect(node_id, reason)
 
     def save(self, save: Save, install: bytes | None) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if save.snapshot is not None and install is not None and save.snapshot.index > 1:
             fields = {"index": save.snapshot.index, "bytes": len(install)}
             self._log("info", "snapshot_installed", fields, "")
@@ -259,12 +259,12 @@ class ClusterDriver:
             self._writer.save(save, install)
 
     def write_stop_file(self, name: str) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         if self._writer is not None:
             self._writer.write_stop_file(name)
 
     def end(self, reason: str) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self._fail(EXIT_DATA_DIR, reason)
 
     def _see_leader(self) -> None:
@@ -277,11 +277,11 @@ class ClusterDriver:
         self._last_leader = (raft.term, leader)
         self.leader_changes += 1
         if raft.role == LEADER:
-            self.watch.log_pause()
+            self.health.log_pause()
 
     def grants_held_s(self) -> float:
         """Return the number of seconds until this node can grant tickets again."""
-        return self.watch.grants_held_s()
+        return self.health.grants_held_s()
 
     @property
     def wal_room_bytes(self) -> int:
@@ -290,7 +290,7 @@ class ClusterDriver:
 
     def _on_synced(self, number: int, took_s: float) -> None:
         self.fsyncs.add(int(took_s * 1e9))
-        self.watch.synced(took_s)
+        self.health.synced(took_s)
         self._interpreter.synced(number)
         self.node.synced(number, clock_ns())
         self._space.reserved_bytes = self.node.reserved_bytes
@@ -298,7 +298,7 @@ class ClusterDriver:
             self._begin_turn()
 
     def _on_full(self, is_full: bool) -> None:
-        cause = self.watch.full(is_full, self._writer.shortage if self._writer else None)
+        cause = self.health.full(is_full, self._writer.shortage if self._writer else None)
         self._begin_turn()
         self.node.disk_full(is_full, clock_ns(), cause)
 
@@ -308,7 +308,7 @@ class ClusterDriver:
         elif isinstance(error, LogGone):
             # If this server exited, its supervisor would start it again without its tickets.
             self.node.log_gone(self._begin_turn())
-            self._run(self.watch.log_gone())
+            self._run(self.health.log_gone())
         elif isinstance(error, OSError):
             self._fail(EXIT_DISK, f"{self._path} can't be written: {explain(error)}")
         else:
@@ -407,7 +407,7 @@ class ClusterDriver:
             return await waiter
 
     def make_snapshot(self, index: int) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self._run(self._make_snapshot(index))
 
     async def _make_snapshot(self, index: int) -> None:
@@ -433,7 +433,7 @@ class ClusterDriver:
         self.node.snapshot_made(index, checksum, file, clock_ns())
 
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         begun_s, self._making_since_s = self._making_since_s or time.monotonic(), None
         if self._writer is not None:
             done = partial(self._on_snapshot_written, snapshot, len(file), begun_s)
@@ -458,7 +458,7 @@ class ClusterDriver:
         self._space.reserved_bytes = self.node.reserved_bytes
 
     def send_snapshot(self, message: InstallSnapshot) -> None:
-        """See `effects.Machine`."""
+        """See `effects.NodeIo`."""
         self._run(self._read_and_send(message))
 
     async def _file_of(self, snapshot: Snapshot) -> bytes | None:
@@ -474,7 +474,7 @@ class ClusterDriver:
         except OSError as error:
             text = f"the snapshot in {self._path} can't be read: {explain(error)}"
             self._log("error", "snapshot_failed", {"index": snapshot.index}, text)
-            self.watch.not_sent(text)
+            self.health.not_sent(text)
             return None
 
     async def _read_and_send(self, message: InstallSnapshot) -> None:

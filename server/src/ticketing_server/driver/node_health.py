@@ -12,7 +12,7 @@ from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.serving import DISK_FULL
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
-from ticketing_server.driver.network_health import Log, NetworkWatch, too_far
+from ticketing_server.driver.network_health import LogEvent, NetworkHealth, too_far
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.raft.state import LEADER
 from ticketing_server.settings.permissions import inode_hint
@@ -33,17 +33,17 @@ _KEYS_PER_STEP = 512
 _ALL = 1 << 31
 
 
-class NodeWatch:
+class NodeHealth:
     """Watches one node. Call its methods only from the node's event loop."""
 
-    def __init__(self, node: ClusterNode, path: Path, log: Log) -> None:
+    def __init__(self, node: ClusterNode, path: Path, log: LogEvent) -> None:
         """`path` is the node's data directory."""
         self.peers: Peers | None = None
         """The node's peer connections, or None for a server without a cluster."""
         self._node = node
         self._path = path
         self._log = log
-        self._network = NetworkWatch(node, log)
+        self._network = NetworkHealth(node, log)
         self._slow_s = 0.0
         self._slow_until_ns = 0
         self._log_slow_from_ns = 0

@@ -24,6 +24,6 @@ def choose_table(settings: Settings) -> type[Table]:
             reason = "the compiled lock table is not installed"
             if not isinstance(error, ModuleNotFoundError):
                 reason = str(error)
-            raise SettingsError(f"--engine: {reason}\n  {hints.install_engine()}") from None
+            raise SettingsError(f"--engine: {reason}\n  {hints.install_compiled_table()}") from None
         return PythonTable
     return CompiledTable

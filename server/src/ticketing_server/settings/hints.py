@@ -53,7 +53,7 @@ def install_extra(extra: str) -> str:
     return _pip_install(*(name.strip() for name, _, marker in parts if f"'{extra}'" in marker))
 
 
-def install_engine() -> str:
+def install_compiled_table() -> str:
     """Return advice on how to install the compiled lock table, on one line."""
     source = _in_clone("server/engine")
     if source is None:

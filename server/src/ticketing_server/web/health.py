@@ -27,7 +27,7 @@ def health(state: ServerState) -> tuple[Level, str]:
         if old := [f"node {member.slot}" for member in status.members if member.blocks_upgrade]:
             level = "warning" if level == "good" else level
             text = f"{text} The upgrade waits for {' and '.join(old)}."
-    if state.driver is not None and (sync_s := state.driver.watch.slow_sync_s()):
+    if state.driver is not None and (sync_s := state.driver.health.slow_sync_s()):
         level, text = "warning", f"{text} This server's disk is slow: a write took {sync_s:.1f} s."
     if state.loop_lag_s > LAG_MAX_S:
         return (

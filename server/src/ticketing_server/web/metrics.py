@@ -26,7 +26,7 @@ from ticketing_server.web.metrics_node import node_families
 from ticketing_server.web.pause import Pause
 
 if TYPE_CHECKING:
-    from ticketing_server.driver.node_driver import ClusterDriver
+    from ticketing_server.driver.node_driver import NodeDriver
 
 _ERROR_NAMES = {
     value: name.removeprefix("ERROR_").lower()
@@ -55,7 +55,7 @@ class ServerState:
     loop_lag_s: float = 0.0
     certificate_expiry_unix_s: dict[str, float] = field(default_factory=dict)
     mode: str = "memory"
-    driver: ClusterDriver | None = None
+    driver: NodeDriver | None = None
     """The driver in durable or cluster mode, or None in memory mode."""
     grants_held_s: Callable[[], float] = lambda: 0.0
     """Returns the number of seconds until the server grants tickets again."""
@@ -64,7 +64,7 @@ class ServerState:
 
     def pause(self) -> Pause:
         """Return why grants are paused, and for how long."""
-        is_restart = self.driver is None or self.driver.watch.is_restart_grace()
+        is_restart = self.driver is None or self.driver.health.is_restart_grace()
         return Pause("restart_grace" if is_restart else "restore", self.grants_held_s())
 
     @property

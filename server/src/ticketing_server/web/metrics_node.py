@@ -12,10 +12,10 @@ from ticketing_server.web import metrics_gen as m
 from ticketing_server.web.metrics_family import family
 
 if TYPE_CHECKING:
-    from ticketing_server.driver.node_driver import ClusterDriver
+    from ticketing_server.driver.node_driver import NodeDriver
 
 
-def node_families(driver: ClusterDriver) -> Iterator[Metric]:
+def node_families(driver: NodeDriver) -> Iterator[Metric]:
     """Yield the node and disk metrics."""
     status = driver.node.cluster_status()
     yield from _raft_families(driver, status)
@@ -31,7 +31,7 @@ def node_families(driver: ClusterDriver) -> Iterator[Metric]:
     yield family(m.SNAPSHOT_DURATION_SECONDS, driver.snapshots)
 
 
-def _raft_families(driver: ClusterDriver, status: ClusterStatus) -> Iterator[Metric]:
+def _raft_families(driver: NodeDriver, status: ClusterStatus) -> Iterator[Metric]:
     voters = [member.node_id for member in status.members if member.kind == "voter"]
     yield family(m.RAFT_HAS_LEADER, status.leader_slot is not None)
     yield family(m.RAFT_IS_LEADER, status.leader_slot == status.slot)
@@ -45,7 +45,7 @@ def _raft_families(driver: ClusterDriver, status: ClusterStatus) -> Iterator[Met
     yield family(m.RAFT_CLUSTER_INFO, {status.cluster_id.hex(): 1})
 
 
-def _peer_families(driver: ClusterDriver, status: ClusterStatus) -> Iterator[Metric]:
+def _peer_families(driver: NodeDriver, status: ClusterStatus) -> Iterator[Metric]:
     peers = [it for it in status.members if it.node_id != status.node_id and it.kind != "learner"]
     yield family(m.RAFT_PEER_UP, {peer.slot: peer.is_up for peer in peers})
     lags = {peer.slot: peer.lag for peer in peers if peer.lag is not None}
@@ -54,7 +54,7 @@ def _peer_families(driver: ClusterDriver, status: ClusterStatus) -> Iterator[Met
     yield family(m.RAFT_PEER_ROUND_TRIP_SECONDS, {slot: ns / 1e9 for slot, ns in trips_ns.items()})
 
 
-def _leader_console(driver: ClusterDriver, status: ClusterStatus) -> str | None:
+def _leader_console(driver: NodeDriver, status: ClusterStatus) -> str | None:
     """Return the URL of the leader's console, if another node leads and has announced one."""
     if driver.peers is None or status.leader_slot is None:
         return None
@@ -62,7 +62,7 @@ def _leader_console(driver: ClusterDriver, status: ClusterStatus) -> str | None:
     return f"http://{address}/" if address else None
 
 
-def status_fields(driver: ClusterDriver) -> dict[str, Any]:
+def status_fields(driver: NodeDriver) -> dict[str, Any]:
     """Return the node-specific fields for /status.
 
     Ids are encoded as strings, because they are too large for JavaScript numbers to represent

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol
 
 from ticketing_server.dispatcher.interface import Counters, Dispatcher
-from ticketing_server.driver.logger import EventLog
+from ticketing_server.driver.logger import Logger
 from ticketing_server.driver.walker import Walker
 from ticketing_server.web.metrics import ServerState
 
@@ -101,7 +101,7 @@ class Host:
     Returns the cycle's start time in nanoseconds.
     """
     state: ServerState
-    log: EventLog
+    log: Logger
     ask_stop: Callable[[], None]
     """Shuts the server down gracefully, like SIGTERM."""
     is_ready: Callable[[], bool]

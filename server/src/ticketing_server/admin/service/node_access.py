@@ -10,7 +10,7 @@ from ticketing_server.driver.clock import clock_ns
 from ticketing_server.raft.state import FOLLOWER, LEADER
 
 if TYPE_CHECKING:
-    from ticketing_server.driver.node_driver import ClusterDriver
+    from ticketing_server.driver.node_driver import NodeDriver
 
 _Role = Literal["alone", "leader", "follower", "candidate", "learner"]
 _NO_LEADER_YET = (
@@ -24,9 +24,9 @@ _LOG_NOT_APPLIED = (
 
 
 class DriverKeeper:
-    """Implements `host.Keeper` for a `ClusterDriver`."""
+    """Implements `host.Keeper` for a `NodeDriver`."""
 
-    def __init__(self, driver: ClusterDriver, *, is_alone: bool) -> None:
+    def __init__(self, driver: NodeDriver, *, is_alone: bool) -> None:
         """`is_alone` is true for a standalone durable server."""
         self._driver = driver
         self._is_alone = is_alone

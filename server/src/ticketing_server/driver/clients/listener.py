@@ -22,7 +22,7 @@ from typing import Any, Literal
 
 from ticketing_server.dispatcher.crowd import Crowd
 from ticketing_server.dispatcher.interface import Dispatcher, EndTurn, Output, Peer
-from ticketing_server.dispatcher.memory import StandaloneDispatcher, first_token
+from ticketing_server.dispatcher.memory import MemoryDispatcher, first_token
 from ticketing_server.driver.clients.client_socket import (
     SMALL_READ_BYTES,
     TURN_NS,
@@ -81,7 +81,7 @@ _OUT_OF_RESOURCES = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.
 
 def _memory_dispatcher(settings: Settings) -> tuple[Dispatcher, EndTurn]:
     token = first_token(time.time_ns() // 1_000_000)
-    memory = StandaloneDispatcher(token, {3: SessionV3, 4: Session}, choose_table(settings))
+    memory = MemoryDispatcher(token, {3: SessionV3, 4: Session}, choose_table(settings))
     return memory, memory.end_turn
 
 

@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Protocol
 
 from ticketing_server.cluster.serving import Serving
-from ticketing_server.dispatcher.memory import StandaloneDispatcher
+from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.driver.clients.client_socket import ClientSocket, SocketOwner
 from ticketing_server.protocol.constants_gen import SET_KEYS_MAX
 from ticketing_server.settings.table import MemoryPlan
@@ -62,7 +62,7 @@ class MemoryGuard:
             self._count()
         if now_ns >= self._look_at_ns:
             self._look_at_ns = now_ns + _LOOK_NS
-            if isinstance(dispatcher, StandaloneDispatcher):
+            if isinstance(dispatcher, MemoryDispatcher):
                 self._charge_extra_keys(dispatcher, now_ns)
             elif isinstance(dispatcher, Serving):
                 dispatcher.check_held_keys()
@@ -99,7 +99,7 @@ class MemoryGuard:
     def _size_of(self, client: ClientSocket) -> int:
         return client.buffered_bytes() + self._plan.connection_bytes * client.lingering
 
-    def _charge_extra_keys(self, dispatcher: StandaloneDispatcher, now_ns: int) -> None:
+    def _charge_extra_keys(self, dispatcher: MemoryDispatcher, now_ns: int) -> None:
         """Let held keys above their limit take the place of waiters.
 
         A waiter for several keys is granted even at the limit, and then makes room for the next.

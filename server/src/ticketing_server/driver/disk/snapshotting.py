@@ -105,11 +105,11 @@ def make_from(
 
 def main() -> int:
     """Create a snapshot, and write its length, contents and checksum to standard output."""
-    path, index, engine = sys.argv[1:]
+    path, index, table_name = sys.argv[1:]
     os.nice(_NICENESS)
     try:
         directory = RealDirectory(path, is_reader=True)
-        file, checksum = make_from(directory, int(index), _TABLES[engine])
+        file, checksum = make_from(directory, int(index), _TABLES[table_name])
     except (ValueError, OSError, UnusableDirectory) as error:
         print(error, file=sys.stderr)
         return 1
