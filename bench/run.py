@@ -23,7 +23,6 @@ from measure import (
     against,
     clients,
     clusters,
-    command,
     daemon,
     failures,
     load,
@@ -45,8 +44,6 @@ RESULTS = Path(__file__).resolve().parent / "results"
 ROUNDS = 5
 OTHER_USE_MAX = 0.1
 FAILURES = "failures"
-OTHER_NAMES = {"ticketingd-cluster-pipelined": "steady-0", "ticketingd-cluster-memory": "steady-0"}
-"""Names that --only has in a release, and the rows that measure the same."""
 MISSING = {
     "engine": servers.ENGINE_MISSING,
     "ticketingd": daemon.MISSING,
@@ -162,7 +159,6 @@ def read_arguments() -> argparse.Namespace:
 
 
 def figures_named(patterns: list[str]) -> list[Figure]:
-    patterns = [OTHER_NAMES.get(each, each) for each in patterns]
     return [row for row in FIGURES if any(fnmatchcase(row.name, each) for each in patterns)]
 
 
@@ -227,8 +223,7 @@ def main() -> int:
 
 def chosen_figures(arguments: argparse.Namespace) -> list[Figure]:
     if arguments.clients is not None:
-        has_python = not arguments.clients or "python" in arguments.clients
-        return clients.figures(arguments.clients) + [command.FIGURE] * has_python
+        return clients.figures(arguments.clients)
     if arguments.only:
         return figures_named(arguments.only)
     return [figure for figure in FIGURES if figure.table in table.PAGE]

@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from measure import clients, daemon_figures, other_servers, redis_servers, servers
+from measure import clients, other_servers, redis_servers, servers
 from measure.clients import ROOT, Program
 from measure.figure import OURS, Plan
 
@@ -40,7 +40,7 @@ def _row(plan: Plan, program: Program, other: Path) -> str:
         raise servers.BenchError(reason)
     callers, once = max(program.callers), replace(plan, rounds=1)
     kind = redis_servers.KINDS[0]
-    with redis_servers.running(kind) as peer, daemon_figures.running() as server:
+    with redis_servers.running(kind) as peer, servers.ticketingd() as server:
 
         def cpu_us(root: Path) -> float:
             return float(clients.run(program, root, server, peer, callers, once)[0][OURS]["cpu_us"])

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from ticketing_spec.own_tools import put_on_path
 
-from measure import daemon_figures, redis_servers, servers
+from measure import redis_servers, servers
 from measure.figure import BEST, OURS, Figure, Plan, Round, p50_ms
 from measure.servers import Running
 
@@ -211,7 +211,7 @@ def _measure(program: Program, callers: int, plan: Plan) -> Iterator[Round]:
     if reason := build(program, ROOT):
         raise servers.BenchError(reason)
     kind = redis_servers.faster(in_flight=callers)
-    with redis_servers.running(kind) as peer, daemon_figures.running() as ours:
+    with redis_servers.running(kind) as peer, servers.ticketingd() as ours:
         for each in run(program, ROOT, ours, peer, callers, plan, WORK_S * (callers == 1)):
             yield {s if s == OURS else f"{s} on {kind.name}": found for s, found in each.items()}
 
@@ -223,7 +223,6 @@ def _figure(program: Program, callers: int) -> Figure:
         f"{program.name}-{callers}",
         program.title_with(callers),
         BEST,
-        OURS,
         p50_ms if is_alone else itemgetter("pairs_per_s"),
         "ms" if is_alone else "pairs/s",
         None if is_alone else program.goal,

@@ -6,7 +6,6 @@ is idle while the other is measured.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import nullcontext
 from functools import partial
@@ -18,7 +17,13 @@ from measure.figure import Figure, Gate, Plan, Round, in_turns, p50_ms, p99_ms, 
 
 
 def beside_etcd(
-    plan: Plan, program: str = "", *, slower: bool = False, tls: bool = False, length: float = 1, **options: Any
+    plan: Plan,
+    program: str = "",
+    *,
+    slower: bool = False,
+    tls: bool = False,
+    length: float = 1,
+    **options: Any,
 ) -> Iterator[Round]:
     """Load etcd and Ticketing in turns. Without a `program`, the nodes are Python nodes.
 
@@ -107,7 +112,9 @@ FIGURES = (
         "ms",
         0.7,
         at_least=False,
-        measure=partial(_ticketingd_beside_etcd, slower=True, length=3, job="arrivals", rate=500, callers=64),
+        measure=partial(
+            _ticketingd_beside_etcd, slower=True, length=3, job="arrivals", rate=500, callers=64
+        ),
         needs=("go", "etcd", "ticketingd"),
         on_disk=True,
         also=Gate(p99_ms, 0.5, at_least=False),

@@ -15,7 +15,6 @@ from typing import Any
 from ticketing_server.testing import ServerProcess
 
 from measure import daemon, load, redis_servers, servers
-from measure.daemon_figures import resident_mb
 from measure.figure import BEST, OURS, Figure, Gate, Plan, Round, in_turns, requests_per_s
 from measure.servers import Running
 
@@ -38,7 +37,7 @@ def _run(plan: Plan, server: Running, in_flight: int) -> dict[str, Any]:
     # A run must be long enough to include its share of new segments and snapshots.
     measured = load.run(server, seconds=2 * plan.seconds, warmup=0.2, in_flight=in_flight)
     os.sync()
-    return measured | resident_mb(server.pid, "VmHWM")
+    return measured | {"mb": servers.peak_mb(server.pid)}
 
 
 def _compare(plan: Plan, in_flight: int, *, with_redis: bool) -> Iterator[Round]:
@@ -57,7 +56,6 @@ def _figure(name: str, in_flight: int, gate: float, peer: str) -> Figure:
         name,
         f"`ticketingd --data-dir`, 50 × {in_flight}",
         BEST,
-        OURS,
         requests_per_s,
         "per second",
         gate,

@@ -15,7 +15,7 @@ from typing import Any
 Round = dict[str, dict[str, Any]]
 OURS = "ticketing"
 BEST = "the best peer"
-"""As `Figure.first`, this stands for the other side whose median is best."""
+"""As `Figure.peer`, this stands for the other side whose median is best."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +29,11 @@ class Plan:
     rounds: int
     seconds: float
     disk: Path
-    program: str = ""
-    """The program of the nodes that are compared with etcd, if they aren't Python nodes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gate:
-    """A goal for a value: a limit on its ratio between the sides, or on the second side's own."""
+    """A goal for a value: a limit on its ratio between the sides, or on our side's own."""
 
     value: Callable[[dict[str, Any]], float]
     limit: float
@@ -54,26 +52,23 @@ class Figure:
 
     name: str
     title: str
-    first: str
-    second: str
+    peer: str
+    """The name of the side that `OURS` is compared with."""
     value: Callable[[dict[str, Any]], float]
     unit: str
     gate: float | None
     at_least: bool
     measure: Callable[[Plan], Iterator[Round]]
+    table: str
+    """The name of the table that shows the row."""
     needs: tuple[str, ...] = ()
     """Other programs that must be installed: the keys of `VERSIONS` in run.py."""
     on_disk: bool = False
     """Whether this benchmark's server stores data on the disk specified by `Plan.disk`."""
     is_absolute: bool = False
-    """Whether the pass threshold (`gate`) is an absolute value rather than a ratio.
-
-    An absolute threshold applies only to the second of the two set-ups being compared.
-    """
+    """Whether `gate` limits our side's own value instead of the ratio."""
     also: Gate | None = None
     """A second goal, for another value."""
-    table: str = "other"
-    """The name of the table that shows the row."""
     prepare: Callable[[], object] = lambda: None
     """Builds what the row needs, before any row is measured."""
 
@@ -119,11 +114,11 @@ class Result:
         return Spread.of([(value or self.figure.value)(each[name]) for each in self.rounds])
 
     @property
-    def first(self) -> str:
+    def peer(self) -> str:
         """The name of the side to compare with, or "" if there is none."""
-        if self.figure.first != BEST:
-            return self.figure.first
-        peers = [name for name in self.rounds[0] if name != self.figure.second]
+        if self.figure.peer != BEST:
+            return self.figure.peer
+        peers = [name for name in self.rounds[0] if name != OURS]
         best = max if self.figure.at_least else min
         return best(peers, key=lambda name: self.side(name).median, default="")
 
@@ -133,13 +128,12 @@ class Result:
         return self.ratio_of(self.figure.value)
 
     def ratio_of(self, value: Callable[[dict[str, Any]], float]) -> Spread:
-        """Divide the second side's value by the first side's in each round, and summarise."""
-        first, second = self.first, self.figure.second
-        return Spread.of([value(each[second]) / value(each[first]) for each in self.rounds])
+        """Divide our side's value by the peer's in each round, and summarise."""
+        return Spread.of([value(each[OURS]) / value(each[self.peer]) for each in self.rounds])
 
     def judged_by(self, gate: Gate) -> Spread:
         """Return the values that this goal limits."""
-        own = self.side(self.figure.second, gate.value)
+        own = self.side(OURS, gate.value)
         return own if gate.is_absolute else self.ratio_of(gate.value)
 
     def meets(self, gate: Gate) -> bool:
@@ -151,7 +145,7 @@ class Result:
     def met(self) -> bool | None:
         """Whether the result meets all its goals, or None if it has no goal or no peer."""
         gates = self.figure.gates
-        return all(map(self.meets, gates)) if gates and self.first else None
+        return all(map(self.meets, gates)) if gates and self.peer else None
 
 
 def requests_per_s(run: dict[str, Any]) -> float:
@@ -165,22 +159,6 @@ def requests_per_s(run: dict[str, Any]) -> float:
 def server_cpu_us(run: dict[str, Any]) -> float:
     """Return the server CPU time (user and kernel) per request, in µs."""
     return float(run["server_cpu_us_per_request"])
-
-
-def delay_us(run: dict[str, Any], quantile: str = "p50") -> float:
-    """Return the hand-off latency (from a release to the next grant) in µs.
-
-    If the run had no hand-offs, return the request latency instead.
-    """
-    return float(run.get("hand_off", run["latency"])[f"{quantile}_us"])
-
-
-def rss_mb(when: str) -> Callable[[dict[str, Any]], float]:
-    """Return a function that reads the server's resident memory (MB) from a run's results.
-
-    `when` is "filled" (while all tickets are held) or "emptied" (after they have been released).
-    """
-    return lambda run: float(run["server_rss_kib"][when]) * 1024 / 1e6
 
 
 def p50_ms(run: dict[str, Any]) -> float:

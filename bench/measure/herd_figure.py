@@ -47,7 +47,6 @@ FIGURE = Figure(
     "herd",
     f"three `ticketingd`, {CLIENTS:,} clients",
     PYTHON,
-    OURS,
     itemgetter("last_s"),
     "s",
     5,

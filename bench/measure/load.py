@@ -81,24 +81,19 @@ def _build_go(sources: Path, program: Path) -> None:
 
 
 def ceiling(seconds: float) -> float:
-    """Return the load generator's own maximum throughput, in requests per second."""
-    return float(run_on_mirror(seconds=seconds)["requests_per_s"])
-
-
-def run_on_mirror(**options: float) -> dict[str, Any]:
-    """Run the load generator against a stub server that replies without doing any work."""
+    """Return the generator's own requests per second, against a server that only answers."""
     mirror = subprocess.Popen([FOLDER / "mirror"], stdout=subprocess.PIPE, text=True)
     try:
         os.sched_setaffinity(mirror.pid, {SERVER_CPU})
         assert mirror.stdout is not None
         port = int(mirror.stdout.readline())
-        return run(Running("ticketing", port, mirror.pid), **options)
+        return float(run(Running("ticketing", port, mirror.pid), seconds=seconds)["requests_per_s"])
     finally:
         mirror.kill()
         mirror.communicate()
 
 
-def run(server: Running, **options: str | int | float | bool) -> dict[str, Any]:
+def run(server: Running, **options: str | float) -> dict[str, Any]:
     """Run the load generator against `server`, and return its measurements.
 
     `options` are the generator's command-line options, with underscores instead of hyphens.
@@ -114,11 +109,7 @@ def run(server: Running, **options: str | int | float | bool) -> dict[str, Any]:
 
 
 def _flags(options: dict[str, Any]) -> list[str]:
-    flags = []
-    for name, value in options.items():
-        flag = "--" + name.replace("_", "-")
-        flags += [flag] if value is True else [flag, str(value)]
-    return flags
+    return [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
 
 
 def cluster_pairs(cluster: Cluster, **options: str | float) -> dict[str, Any]:

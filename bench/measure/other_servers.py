@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from pathlib import Path
 
-from measure import daemon, daemon_figures, load, servers, steady_figures
-from measure.figure import Plan, Spread, longest_ms, rss_mb, server_cpu_us
+from measure import daemon, load, servers, steady_figures
+from measure.figure import Plan, Spread, longest_ms, server_cpu_us
 from measure.servers import Running
 from measure.table import span
 
@@ -69,7 +69,7 @@ def row(title: str, values: Mapping[str, list[float]]) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def install_table(python: str, checkout: Path, folder: Path) -> None:
+def _install_table(python: str, checkout: Path, folder: Path) -> None:
     """Build another checkout's compiled table, and install it in `folder`."""
     sources = checkout / "server" / "engine"
     install = [python, "-m", "pip", "install", "--quiet", f"--target={folder}", str(sources)]
@@ -87,13 +87,13 @@ def _servers(plan: Plan, checkout: Path, scratch: Path) -> Iterator[tuple[str, S
     yield "Python table", *with_table("python")
     if not shutil.which("cargo"):
         return
-    install_table(plan.python, checkout, scratch)
+    _install_table(plan.python, checkout, scratch)
     sources = checkout / "server" / "engine"
     yield "compiled table", *with_table("native")
     if (sources / "ticketingd").is_dir():
         daemon.program()  # Build it before the measurements begin.
-        other = partial(daemon_figures.running, program=daemon.build(sources, TARGET))
-        yield "ticketingd", other, daemon_figures.running
+        other = partial(servers.ticketingd, program=daemon.build(sources, TARGET))
+        yield "ticketingd", other, servers.ticketingd
 
 
 def values_in_turns(
@@ -119,4 +119,5 @@ def _longest_ms(plan: Plan, program: str, held: int) -> float:
 
 def _held_mb(start: Start) -> float:
     with start() as server:
-        return rss_mb("filled")(load.run(server, job="hold", hold=HELD))
+        kib = load.run(server, job="hold", hold=HELD)["server_rss_kib"]["filled"]
+    return float(kib) * 1024 / 1e6

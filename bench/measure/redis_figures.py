@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 
-from measure import daemon_figures, load, redis_servers, servers
+from measure import load, redis_servers, servers
 from measure.clusters import SECRETS, Cluster
 from measure.figure import (
     BEST,
@@ -60,26 +60,20 @@ def _contended(plan: Plan) -> Iterator[Round]:
 
 
 def _cpu_figures(
-    name: str,
-    title: str,
-    start: Start,
-    gates: tuple[float | None, float | None],
-    *needs: str,
-    table: str = "server",
+    name: str, title: str, start: Start, gates: tuple[float, float], *needs: str
 ) -> Iterator[Figure]:
     for suffix, in_flight, gate in zip(("", "-one"), (64, 1), gates, strict=True):
         yield Figure(
             name + suffix,
             f"{title}, 50 × {in_flight}",
             BEST,
-            OURS,
             server_cpu_us,
             "µs CPU per request",
             gate,
             at_least=False,
             measure=partial(_beside_redis, start=start, in_flight=in_flight),
             needs=("redis", *needs),
-            table=table,
+            table="server",
         )
 
 
@@ -87,27 +81,18 @@ def _with_table(engine: str) -> Start:
     return lambda plan: servers.ticketing(plan.python, "--engine", engine)
 
 
-def _daemon(*, tls: bool) -> Start:
-    return lambda plan: daemon_figures.running(tls=tls)
+def _ticketingd(_plan: Plan) -> AbstractContextManager[Running]:
+    return servers.ticketingd()
 
 
 FIGURES = (
-    *_cpu_figures("ticketingd", "`ticketingd`", _daemon(tls=False), (0.12, 0.83), "ticketingd"),
-    *_cpu_figures(
-        "ticketingd-tls",
-        "`ticketingd` with TLS",
-        _daemon(tls=True),
-        (None, None),
-        "ticketingd",
-        table="tunnel",
-    ),
+    *_cpu_figures("ticketingd", "`ticketingd`", _ticketingd, (0.12, 0.83), "ticketingd"),
     *_cpu_figures("native", "compiled table", _with_table("native"), (0.18, 1.19), "engine"),
     *_cpu_figures("python", "Python table", _with_table("python"), (0.86, 1.39)),
     Figure(
         "contended-key",
         "one `ticketing-server`, held for 1 ms",
         BEST,
-        OURS,
         requests_per_s,
         "per second",
         1,

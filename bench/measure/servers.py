@@ -16,6 +16,8 @@ from pathlib import Path
 
 from ticketing_server.testing import ServerProcess
 
+from measure import daemon
+
 START_SECONDS = 30.0
 STOP_SECONDS = 15.0
 SERVER_CPU = 0
@@ -60,6 +62,22 @@ def ticketing(
         os.sched_setaffinity(server.pid, {SERVER_CPU})
         server.wait_ready()
         yield Running("ticketing", server.address[1], server.pid)
+
+
+@contextmanager
+def ticketingd(program: str = "") -> Iterator[Running]:
+    """Start ticketingd in memory mode. `program` is the path of another build."""
+    with closing(ServerProcess()) as server:
+        server.program = [program or daemon.program()]
+        server.start()
+        os.sched_setaffinity(server.pid, {SERVER_CPU})
+        yield Running("ticketing", server.address[1], server.pid)
+
+
+def peak_mb(pid: int) -> float:
+    """Return the most resident memory that a process has had."""
+    status = Path(f"/proc/{pid}/status").read_text()
+    return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
 
 
 def configure(server: ServerProcess, python: str, options: Sequence[str]) -> None:

@@ -7,8 +7,7 @@ from functools import partial
 from operator import itemgetter
 from typing import Any
 
-from measure import clusters, daemon, load, redis_servers
-from measure.daemon_figures import resident_mb
+from measure import clusters, daemon, load, redis_servers, servers
 from measure.figure import BEST, OURS, Figure, Gate, Plan, Round, in_turns, requests_per_s
 
 #: A run lasts this many times the plan's seconds, so that it includes its snapshots.
@@ -27,7 +26,7 @@ def run(plan: Plan, program: str, held: int) -> dict[str, Any]:
     limit = f"--max-held-keys={2 * max(GOALS)}"
     with clusters.ticketing(plan.python, plan.disk, limit, program=program) as cluster:
         measured = load.cluster_pairs(cluster, seconds=LENGTH * plan.seconds, **_load(held))
-        return measured | {"mb": max(resident_mb(pid, "VmHWM")["mb"] for pid in cluster.pids)}
+        return measured | {"mb": max(map(servers.peak_mb, cluster.pids))}
 
 
 def _beside_redis(plan: Plan, held: int) -> Iterator[Round]:
@@ -45,7 +44,6 @@ FIGURES = tuple(
         f"steady-{held}",
         f"{held:,} other locks",
         BEST,
-        OURS,
         requests_per_s,
         "per second",
         ratio,

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from operator import itemgetter
 from typing import Any
 
 from measure.figure import (
+    OURS,
     Gate,
     Result,
     Spread,
-    delay_us,
     longest_ms,
     p50_ms,
     p99_ms,
@@ -44,30 +43,26 @@ def _title(result: Result) -> str:
 
 
 def _peer(result: Result) -> str:
-    return result.first or NONE
+    return result.peer or NONE
 
 
 def _both(value: Value) -> Cell:
     """Return a cell with our median, then the peer's."""
 
     def cell(result: Result) -> str:
-        sides = (result.figure.second, result.first)
+        sides = (OURS, result.peer)
         return " / ".join(number(result.side(s, value).median) if s else NONE for s in sides)
 
     return cell
 
 
 def _ours(value: Value | None = None, digits: int = 2) -> Cell:
-    return lambda result: span(result.side(result.figure.second, value), digits)
-
-
-def _median(value: Value) -> Cell:
-    return lambda result: number(result.side(result.figure.second, value).median)
+    return lambda result: span(result.side(OURS, value), digits)
 
 
 def _ratio(value: Value | None = None) -> Cell:
     def cell(result: Result) -> str:
-        if not result.first:
+        if not result.peer:
             return NONE
         ratio = result.ratio_of(value or result.figure.value)
         return span(ratio, 3 if ratio.median < 0.2 else 2) + TIE * ratio.ties_with(1)
@@ -79,8 +74,8 @@ def _goal(result: Result) -> str:
     def verdict(gate: Gate) -> str:
         unit = gate.unit or result.figure.unit
         limit = f"{gate.limit:g} {unit}" if gate.is_absolute else f"{gate.limit:g}"
-        said = "UNDECIDED" if not result.first else "met" if result.meets(gate) else "NOT MET"
-        if result.first and result.judged_by(gate).ties_with(gate.limit):
+        said = "UNDECIDED" if not result.peer else "met" if result.meets(gate) else "NOT MET"
+        if result.peer and result.judged_by(gate).ties_with(gate.limit):
             said += " (within the range)"
         return f"{'≥' if gate.at_least else '≤'} {limit} {said}"
 
@@ -90,15 +85,6 @@ def _goal(result: Result) -> str:
 _LATENCY = {"p50 ms": _both(p50_ms), "p99 ms": _both(p99_ms)}
 _RATE = {"requests/s": _both(requests_per_s), **_LATENCY}
 _THROUGHPUT = {"peer": _peer, **_RATE, "ratio of requests/s": _ratio()}
-_ARRIVALS = {"peer": _peer, **_RATE, "ratio of p50": _ratio(), "ratio of p99": _ratio(p99_ms)}
-_CONTENDED = {
-    "peer": _peer,
-    "grants/s": _both(requests_per_s),
-    **_LATENCY,
-    "longest wait, ms": _both(longest_ms),
-    "ratio of grants/s": _ratio(),
-    "ratio of longest waits": _ratio(longest_ms),
-}
 #: The columns of the benchmark page's tables. A plain run measures the rows of these tables.
 PAGE: dict[str, dict[str, Cell]] = {
     "steady": {
@@ -110,9 +96,23 @@ PAGE: dict[str, dict[str, Cell]] = {
         "ratio of requests/s": _ratio(),
     },
     "ticketingd-cluster": {"load": _title, **_THROUGHPUT},
-    "ticketingd-cluster-arrivals": {"load": _title, **_ARRIVALS},
+    "ticketingd-cluster-arrivals": {
+        "load": _title,
+        "peer": _peer,
+        **_RATE,
+        "ratio of p50": _ratio(),
+        "ratio of p99": _ratio(p99_ms),
+    },
     "cluster": {"three Python nodes": _title, **_THROUGHPUT},
-    "contended": {"one key, 8 callers": _title, **_CONTENDED},
+    "contended": {
+        "one key, 8 callers": _title,
+        "peer": _peer,
+        "grants/s": _both(requests_per_s),
+        **_LATENCY,
+        "longest wait, ms": _both(longest_ms),
+        "ratio of grants/s": _ratio(),
+        "ratio of longest waits": _ratio(longest_ms),
+    },
     "herd": {
         "the leader is killed": _title,
         "peer": _peer,
@@ -144,48 +144,14 @@ PAGE: dict[str, dict[str, Cell]] = {
         "ratio of pairs/s": _ratio(),
     },
 }
-#: The columns of the printed report.
+#: The columns of the printed report. The page has the large table in a layout of its own.
 TABLES: dict[str, dict[str, Cell]] = {
     **PAGE,
-    # The tunnel that adds TLS to the generator's requests limits their rate and latency.
-    "tunnel": {
-        "server and load": _title,
-        "peer, without TLS": _peer,
-        "CPU µs per request": _both(server_cpu_us),
-        "ratio of CPU": _ratio(),
-    },
-    "memory": {
-        "server": _title,
-        "MB under 50 × 64": _ours(),
-        "MB when idle": _ours(itemgetter("idle_mb")),
-    },
-    "ticketingd-cluster-memory": {
-        "three `ticketingd` under 50 × 64": _title,
-        "requests/s": _median(requests_per_s),
-        "leader, peak MB": _ours(itemgetter("leader_mb")),
-        "largest follower, peak MB": _ours(itemgetter("follower_mb")),
-    },
-    "python-cluster": {"three Python nodes": _title, **_THROUGHPUT},
-    "arrivals": {"three Python nodes": _title, **_ARRIVALS},
-    "python-contended": {"one key, 8 callers": _title, **_CONTENDED},
-    "pipelined": {"load": _title, "release": _peer, **_RATE, "ratio of requests/s": _ratio()},
-    "command": {
-        "command": _title,
-        "peer": _peer,
-        "CPU ms": _both(itemgetter("cpu_ms")),
-        "ratio of CPU": _ratio(),
-    },
-    "hand-off": {
-        "hand-off / round trip": _title,
-        "p50 µs": _both(delay_us),
-        "p99 µs": _both(partial(delay_us, quantile="p99")),
-        "ratio of p50": _ratio(),
-    },
-    "other": {
+    "large": {
         "workload": _title,
         "unit": lambda result: result.figure.unit,
-        "baseline": lambda result: span(result.side(result.first)),
-        "variant": _ours(),
+        "control": lambda result: span(result.side(result.peer)),
+        "large table": _ours(),
         "ratio": _ratio(),
     },
 }

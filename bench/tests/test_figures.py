@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from measure import machine, other_servers, redis_servers, table
-from measure.figure import BEST, Result, Spread
+from measure.figure import BEST, OURS, Result, Spread
 from measure.figures import FIGURES
 from run import figures_named
 
@@ -29,14 +29,13 @@ def run(
 
 def result(name: str, pairs: list[tuple[dict[str, Any], dict[str, Any]]]) -> Result:
     figure = BY_NAME[name]
-    peer = "Redis" if figure.first == BEST else figure.first
-    rounds = [{peer: first, figure.second: second} for first, second in pairs]
+    peer = "Redis" if figure.peer == BEST else figure.peer
+    rounds = [{peer: first, OURS: second} for first, second in pairs]
     return Result(figure, rounds)
 
 
-@pytest.mark.parametrize("name", ["ticketingd-cluster-pipelined", "ticketingd-cluster-memory"])
-def test_a_released_name_still_selects_a_row(name: str) -> None:
-    assert figures_named([name]) == [BY_NAME["steady-0"]]
+def test_a_star_selects_several_rows() -> None:
+    assert [row.name for row in figures_named(["large-*"])] == ["large-snapshots", "large-expiry"]
 
 
 def test_the_ratio_is_the_median_of_the_rounds_own_ratios() -> None:
@@ -60,13 +59,13 @@ def test_the_ratio_is_the_median_of_the_rounds_own_ratios() -> None:
     [
         ("cluster-8", run(100), run(250), True),
         ("cluster-8", run(100), run(249), False),
-        ("cluster-random", run(1), run(1, p50_us=400, p99_us=750), True),
-        ("cluster-random", run(1), run(1, p50_us=400, p99_us=760), False),
-        ("lease-spread", run(1, 1.0), run(1, 1.5), True),
-        ("lease-spread", run(1, 1.0), run(1, 1.6), False),
-        ("durable", run(100), run(1), None),
-        ("memory-million", {"mb": 35}, {"mb": 150}, True),
-        ("memory-million", {"mb": 35}, {"mb": 151}, False),
+        ("ticketingd-cluster-random", run(1), run(1, p50_us=350, p99_us=750), True),
+        ("ticketingd-cluster-random", run(1), run(1, p50_us=350, p99_us=760), False),
+        ("python", run(1, 1.0), run(1, 0.86), True),
+        ("python", run(1, 1.0), run(1, 0.87), False),
+        ("large-expiry", {"cpu_ns": 1}, {"cpu_ns": 100}, None),
+        ("herd", {"last_s": 35}, {"last_s": 5}, True),
+        ("herd", {"last_s": 35}, {"last_s": 5.1}, False),
     ],
 )
 def test_gates_decide_from_the_right_side(
@@ -85,13 +84,15 @@ def test_a_difference_within_its_own_range_is_a_tie() -> None:
 def test_the_table_says_what_is_not_met() -> None:
     results = [
         result("cluster-8", [(run(100_000), run(150_000))]),
-        result("lease-spread", [(run(1, 1.0), run(1, 1.2))]),
+        result("python-one", [(run(1, 1.0), run(1, 1.2))]),
+        result("large-expiry", [({"cpu_ns": 4}, {"cpu_ns": 6})]),
     ]
     text = table.markdown({"cpu": "a fast one"}, results)
     assert "- cpu: a fast one" in text
     assert "| etcd | 150,000 / 100,000 | 0.500 / 0.500 | 1.50 / 1.50 | 1.50 (1.50–1.50) |" in text
     assert "≥ 2.5 NOT MET |" in text
-    assert "≤ 1.5 met" in text
+    assert "≤ 1.39 met" in text
+    assert "| 4.00 (4.00–4.00) | 6.00 (6.00–6.00) | 1.50 (1.50–1.50) | – |" in text
 
 
 @pytest.mark.parametrize(
@@ -104,17 +105,10 @@ def test_a_server_may_differ_from_the_other_checkout_as_much_as_the_control(
     assert other_servers.row("pairs", values).endswith("control met |") == is_met
 
 
-def test_a_hand_off_is_shown_next_to_a_round_trip() -> None:
-    round_trip = {"latency": {"p50_us": 20, "p99_us": 30}}
-    hand_off = {**round_trip, "hand_off": {"p50_us": 50, "p99_us": 90}}
-    text = table.markdown({}, [result("hand-off-memory", [(round_trip, hand_off)])])
-    assert "| 50.0 / 20.0 | 90.0 / 30.0 | 2.50 (2.50–2.50) |" in text
-
-
 def test_the_peer_that_uses_less_cpu_counts() -> None:
     sides = {"Redis": run(9, 4.0), "Valkey": run(1, 2.0), "ticketing": run(1, 1.0)}
     measured = Result(BY_NAME["native"], [sides])
-    assert (measured.first, measured.ratio.median) == ("Valkey", 0.5)
+    assert (measured.peer, measured.ratio.median) == ("Valkey", 0.5)
 
 
 @pytest.mark.parametrize(("version", "is_found"), [("7.0.15", False), ("8.10.0", True)])
