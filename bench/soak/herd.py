@@ -329,13 +329,6 @@ def go_clients(
             yield herd
 
 
-def problems_of_go(herd: subprocess.Popen[str], size: int, within_s: float) -> list[str]:
-    """Wait for goherd's result, print it, and return any problems."""
-    assert herd.stdout is not None
-    result = json.load(herd.stdout)
-    return _problems(result["back_s"], result["losses"], size, within_s)
-
-
 def kill_leader_of_go(
     cluster: ClusterProcesses, size: int, within_s: float, profile: str, ca: str = ""
 ) -> list[str]:
@@ -344,7 +337,9 @@ def kill_leader_of_go(
         leader = cluster.leader()
         print(file=herd.stdin, flush=True)
         cluster.kill(leader)
-        return problems_of_go(herd, size, within_s)
+        assert herd.stdout is not None
+        result = json.load(herd.stdout)
+    return _problems(result["back_s"], result["losses"], size, within_s)
 
 
 @contextmanager

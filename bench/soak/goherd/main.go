@@ -4,9 +4,6 @@
 // leader is about to be killed. It then prints, as JSON, when each client had its ticket confirmed
 // on a new connection.
 //
-// With -together, it prints "ready" at once, and the line makes all clients connect together. The
-// result then says when each client got its ticket.
-//
 // With -stay, the clients hold their tickets for that long after the line, even if all are back.
 // After the result, they stay connected until standard input ends.
 package main
@@ -30,7 +27,10 @@ import (
 	ticketing "github.com/ticketing-project/ticketing/clients/go"
 )
 
-const startedAtOnce = 50
+const (
+	startedAtOnce = 50
+	giveUp        = time.Minute
+)
 
 type result struct {
 	BackS  []float64 `json:"back_s"`
@@ -60,19 +60,11 @@ type herd struct {
 func main() {
 	url := flag.String("url", "", "the cluster")
 	size := flag.Int("clients", 1000, "the number of clients")
-	giveUp := flag.Duration("give-up", time.Minute, "how long to wait for the clients to come back")
 	profile := flag.String("profile", "", "write a CPU profile of the failover to this file")
-	together := flag.Bool("together", false, "measure the clients' arrival instead of a failover")
 	stay := flag.Duration("stay", 0, "how long to keep watching for lost tickets")
 	lease := flag.Duration("lease", 30*time.Second, "the lease, which the clients renew")
 	flag.Parse()
 	clients := &herd{url: *url, lease: *lease}
-	if *together {
-		defer startProfile(*profile)()
-		awaitLine()
-		clients.arrive(*size, *giveUp)
-		return
-	}
 
 	var isKilled atomic.Bool
 	outcomes := make(chan ticketing.Event, *size)
@@ -92,7 +84,7 @@ func main() {
 	isKilled.Store(true)
 	awaitLine()
 
-	backS, killed, timeout := []float64{}, time.Now(), time.After(*giveUp)
+	backS, killed, timeout := []float64{}, time.Now(), time.After(giveUp)
 	for waiting := *size; waiting > 0; waiting-- {
 		select {
 		case event := <-outcomes:
@@ -137,26 +129,6 @@ func awaitLine() {
 	fmt.Println("ready")
 	_, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	check(err)
-}
-
-func (h *herd) arrive(size int, giveUp time.Duration) {
-	backS, began, timeout := []float64{}, time.Now(), time.After(giveUp)
-	granted := make(chan *ticketing.Ticket, size)
-	for number := range size {
-		go func() { granted <- h.hold(fmt.Sprint("herd/", number), func(ticketing.Event) {}) }()
-	}
-	var tickets []*ticketing.Ticket
-	for waiting := size; waiting > 0; waiting-- {
-		select {
-		case ticket := <-granted:
-			tickets = append(tickets, ticket)
-			backS = append(backS, time.Since(began).Seconds())
-		case <-timeout:
-			waiting = 0
-		}
-	}
-	runtime.KeepAlive(tickets)
-	h.report(backS, began)
 }
 
 func (h *herd) hold(key string, onEvent func(ticketing.Event)) *ticketing.Ticket {
