@@ -74,9 +74,9 @@ static void lay_out(struct connection *connection, const struct options *options
     connection->request_mask = requests - 1;
     connection->slot_of_request = allocate(requests, sizeof *connection->slot_of_request);
     connection->slots = allocate(options->in_flight, sizeof *connection->slots);
-    uint8_t *keys = allocate(options->in_flight, options->key_bytes_max);
+    uint8_t *keys = allocate(options->in_flight, options->key_bytes);
     for (unsigned i = 0; i < options->in_flight; i++)
-        connection->slots[i].key = keys + (size_t)i * options->key_bytes_max;
+        connection->slots[i].key = keys + (size_t)i * options->key_bytes;
     connection->in_capacity = IN_BYTES;
     connection->in = allocate(1, IN_BYTES);
     connection->out_capacity = (options->in_flight + PINGS_MAX) * protocol->request_bytes_max;

@@ -29,7 +29,6 @@ struct slot {
 struct connection {
     int fd;
     unsigned number;
-    unsigned limit;           /* of its acquire requests */
     uint64_t last_request_id;
     uint64_t last_reply_id;   /* Redis, whose replies come in order and carry no id */
     uint64_t last_token;      /* tokens increase within a connection */
@@ -65,7 +64,7 @@ struct protocol {
                  char elsewhere[ADDRESS_BYTES_MAX + 1]);
     /* Each of these functions writes one request to `out` and returns its length. */
     size_t (*put_acquire)(const struct connection *connection, struct slot *slot,
-                          uint32_t wait_ms, uint32_t lease_ms, uint8_t *out);
+                          uint32_t lease_ms, uint8_t *out);
     size_t (*put_release)(const struct connection *connection, const struct slot *slot,
                           uint8_t *out);
     size_t (*put_ping)(uint8_t *out);

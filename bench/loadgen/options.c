@@ -22,17 +22,14 @@ static const char usage[] =
     "  --unlock COMMAND         protocol redis: DELEX, or DELIFEQ for Valkey (DELEX)\n"
     "  --connections N          1 to 10000 (50)\n"
     "  --in-flight W            requests in flight on each connection, 1 to 100000 (64)\n"
-    "  --key-bytes N or A-B     length of the keys, 8 to 128 (10)\n"
+    "  --key-bytes N            length of the keys, 8 to 128 (10)\n"
     "  --keys N                 job contended: keys that all the slots queue for (320)\n"
-    "  --limit N                job contended: holders of each key; 1 to 65534 (1)\n"
     "  --distinct-keys          each acquire takes a key never used before\n"
     "  --hold N                 tickets to hold during the job, or as job hold itself (0, 100000)\n"
     "  --seconds S              how long to measure (5); with job hold: how long to hold (0)\n"
     "  --warmup S               warm-up time before measuring (0.5)\n"
     "  --requests N             measure this many requests instead, without warm-up\n"
     "  --lease-ms MS            lease of each ticket (30000)\n"
-    "  --wait-ms MS             wait of each acquire, 0 is a try (20000)\n"
-    "  --lease-spread N         N different leases and waits in use, each 1 ms longer (1)\n"
     "  --cpu N                  pin the generator to this CPU\n"
     "  --server-pid PID,...     report the CPU and memory of these processes, at most 8\n"
     "  --json                   print one JSON object\n"
@@ -57,22 +54,6 @@ static double seconds(const char *name, const char *text)
     if (end == text || *end != '\0' || !isfinite(value) || value < 0 || value > 3600)
         fail_usage("--%s is '%s'; expected 0 to 3600 seconds", name, text);
     return value;
-}
-
-static void key_bytes(struct options *options, const char *text)
-{
-    char first[16];
-    const char *dash = strchr(text, '-');
-    size_t first_bytes = dash ? (size_t)(dash - text) : strlen(text);
-    if (first_bytes >= sizeof first)
-        fail_usage("--key-bytes is '%s'; expected N or A-B", text);
-    memcpy(first, text, first_bytes);
-    first[first_bytes] = '\0';
-    options->key_bytes_min =
-        (unsigned)whole("key-bytes", first, KEY_BYTES_UNIQUE, KEY_BYTES_MAX);
-    options->key_bytes_max =
-        dash ? (unsigned)whole("key-bytes", dash + 1, options->key_bytes_min, KEY_BYTES_MAX)
-             : options->key_bytes_min;
 }
 
 static void cluster(struct options *options, const char *text)
@@ -123,8 +104,8 @@ static const char *unlock(const char *text)
 
 enum flag {
     HELP = 256, PROTOCOL, JOB, HOST, PORT, UNIX, CLUSTER, SECRET, CONNECTIONS, IN_FLIGHT,
-    KEY_BYTES, KEYS, LIMIT, DISTINCT_KEYS, HOLD, SECONDS, WARMUP, REQUESTS, LEASE_MS, WAIT_MS,
-    LEASE_SPREAD, CPU, SERVER_PID, UNLOCK, JSON
+    KEY_BYTES, KEYS, DISTINCT_KEYS, HOLD, SECONDS, WARMUP, REQUESTS, LEASE_MS, CPU,
+    SERVER_PID, UNLOCK, JSON
 };
 
 static const struct option long_options[] = {
@@ -140,15 +121,12 @@ static const struct option long_options[] = {
     {"in-flight", required_argument, NULL, IN_FLIGHT},
     {"key-bytes", required_argument, NULL, KEY_BYTES},
     {"keys", required_argument, NULL, KEYS},
-    {"limit", required_argument, NULL, LIMIT},
     {"distinct-keys", no_argument, NULL, DISTINCT_KEYS},
     {"hold", required_argument, NULL, HOLD},
     {"seconds", required_argument, NULL, SECONDS},
     {"warmup", required_argument, NULL, WARMUP},
     {"requests", required_argument, NULL, REQUESTS},
     {"lease-ms", required_argument, NULL, LEASE_MS},
-    {"wait-ms", required_argument, NULL, WAIT_MS},
-    {"lease-spread", required_argument, NULL, LEASE_SPREAD},
     {"cpu", required_argument, NULL, CPU},
     {"server-pid", required_argument, NULL, SERVER_PID},
     {"unlock", required_argument, NULL, UNLOCK},
@@ -168,19 +146,16 @@ static void take(struct options *options, int option, const char *text)
     case SECRET: options->secret = text; break;
     case CONNECTIONS: options->connections = (unsigned)whole("connections", text, 1, 10000); break;
     case IN_FLIGHT: options->in_flight = (unsigned)whole("in-flight", text, 1, 100000); break;
-    case KEY_BYTES: key_bytes(options, text); break;
+    case KEY_BYTES:
+        options->key_bytes = (unsigned)whole("key-bytes", text, KEY_BYTES_UNIQUE, KEY_BYTES_MAX);
+        break;
     case KEYS: options->keys = (unsigned)whole("keys", text, 1, 10000000); break;
-    case LIMIT: options->limit = (unsigned)whole("limit", text, 1, 0xFFFE); break;
     case DISTINCT_KEYS: options->distinct_keys = true; break;
     case HOLD: options->hold = whole("hold", text, 0, 100000000); break;
     case SECONDS: options->seconds = seconds("seconds", text); break;
     case WARMUP: options->warmup_seconds = seconds("warmup", text); break;
     case REQUESTS: options->requests = whole("requests", text, 2, UINT64_MAX / 2); break;
     case LEASE_MS: options->lease_ms = (uint32_t)whole("lease-ms", text, 1, 0xFFFFFFFEu); break;
-    case WAIT_MS: options->wait_ms = (uint32_t)whole("wait-ms", text, 0, 0xFFFFFFFFu); break;
-    case LEASE_SPREAD:
-        options->lease_spread = (unsigned)whole("lease-spread", text, 1, 10000000);
-        break;
     case CPU: options->cpu = (int)whole("cpu", text, 0, 1023); break;
     case SERVER_PID: server_pids(options, text); break;
     case UNLOCK: options->unlock = unlock(text); break;
@@ -199,15 +174,9 @@ static void check(struct options *options)
         fail_usage("--cluster needs --protocol ticketing and can't be used with --unix");
     if (options->distinct_keys && options->job == JOB_CONTENDED)
         fail_usage("--distinct-keys and --job contended can't be combined");
-    if (options->limit > 1 && options->job != JOB_CONTENDED)
-        fail_usage("--limit needs --job contended");
     if (options->requests % 2 != 0)
         fail_usage("--requests is %llu; expected an even number: a pair is two requests",
                    (unsigned long long)options->requests);
-    if ((uint64_t)options->lease_ms + options->lease_spread > 0xFFFFFFFEu ||
-        (uint64_t)options->wait_ms + options->lease_spread > 0xFFFFFFFFu)
-        fail_usage("--lease-spread %u on top of --lease-ms and --wait-ms exceeds 32 bits",
-                   options->lease_spread);
 }
 
 void options_read(struct options *options, int argc, char **argv)
@@ -216,8 +185,8 @@ void options_read(struct options *options, int argc, char **argv)
     *options = (struct options){
         .protocol = "ticketing", .unlock = "DELEX", .host = "127.0.0.1", .port = "5225",
         .secret = secret ? secret : "", .job = JOB_PAIRS, .connections = 50, .in_flight = 64,
-        .key_bytes_min = 10, .key_bytes_max = 10, .keys = 320, .limit = 1, .seconds = -1,
-        .warmup_seconds = 0.5, .lease_ms = 30000, .wait_ms = 20000, .lease_spread = 1, .cpu = -1,
+        .key_bytes = 10, .keys = 320, .seconds = -1, .warmup_seconds = 0.5, .lease_ms = 30000,
+        .cpu = -1,
     };
     int option;
     while ((option = getopt_long(argc, argv, "", long_options, NULL)) != -1)

@@ -22,15 +22,13 @@ struct options {
     enum job job;
     unsigned connections;
     unsigned in_flight;     /* per connection */
-    unsigned key_bytes_min, key_bytes_max;
+    unsigned key_bytes;
     unsigned keys;          /* contended: how many keys all slots share */
-    unsigned limit;         /* contended: how many holders each key may have */
     bool distinct_keys;     /* use a new key for each acquire */
     uint64_t hold;          /* tickets held in the background */
     double seconds, warmup_seconds;
     uint64_t requests;      /* 0: run until the time is up */
-    uint32_t lease_ms, wait_ms;
-    unsigned lease_spread;  /* how many different leases and waits are in use */
+    uint32_t lease_ms;
     int cpu;                /* -1: not pinned */
     long server_pids[SERVERS_MAX];
     unsigned servers;       /* how many processes are known */

@@ -51,10 +51,9 @@ static uint8_t *put_value(uint8_t *out, uint64_t token)
 }
 
 static size_t put_acquire(const struct connection *connection, struct slot *slot,
-                          uint32_t wait_ms, uint32_t lease_ms, uint8_t *out)
+                          uint32_t lease_ms, uint8_t *out)
 {
     uint8_t lease[10], *start = out;
-    (void)wait_ms;
     slot->token = (uint64_t)connection->number << 48 | slot->request_id;
     out = put_text(out, "*6\r\n$3\r\nSET\r\n");
     out = put_bulk(out, slot->key, slot->key_bytes);

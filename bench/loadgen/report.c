@@ -48,17 +48,14 @@ static void print_json(const struct run *run, const struct figures *figures)
 {
     const struct options *options = run->options;
     printf("{\"protocol\": \"%s\", \"job\": \"%s\", \"connections\": %u, \"in_flight\": %u, "
-           "\"key_bytes_min\": %u, \"key_bytes_max\": %u, \"keys\": %u, \"distinct_keys\": %s, "
-           "\"hold\": %llu, \"lease_spread\": %u, ",
+           "\"key_bytes\": %u, \"keys\": %u, \"distinct_keys\": %s, \"hold\": %llu, ",
            run->protocol->name, job_names[options->job], options->connections,
-           options->in_flight, options->key_bytes_min, options->key_bytes_max,
+           options->in_flight, options->key_bytes,
            run->shared_keys ? options->keys : 0, options->distinct_keys ? "true" : "false",
-           (llu)options->hold, options->lease_spread);
+           (llu)options->hold);
     printf("\"seconds\": %.6f, \"requests\": %llu, \"requests_per_s\": %.1f, ", figures->seconds,
            (llu)figures->requests, figures->requests_per_s);
     print_latency_json("latency", &run->latency);
-    if (run->shared_keys && options->limit == 1)
-        print_latency_json("hand_off", &run->hand_off);
     if (options->servers > 0)
         printf("\"server_cpu_us_per_request\": %.4f, \"server_rss_kib\": {\"opened\": %llu, "
                "\"filled\": %llu, \"window_start\": %llu, \"window_end\": %llu, "
@@ -85,9 +82,9 @@ static void print_latency(const char *name, const struct latency *latency)
 static void print_text(const struct run *run, const struct figures *figures)
 {
     const struct options *options = run->options;
-    printf("%s %s, %u connections x %u in flight, keys of %u to %u bytes\n", run->protocol->name,
+    printf("%s %s, %u connections x %u in flight, keys of %u bytes\n", run->protocol->name,
            job_names[options->job], options->connections, options->in_flight,
-           options->key_bytes_min, options->key_bytes_max);
+           options->key_bytes);
     if (options->hold > 0)
         printf("held       %llu tickets, taken at %.0f/s\n", (llu)options->hold,
                figures->fill_per_s);
@@ -95,8 +92,6 @@ static void print_text(const struct run *run, const struct figures *figures)
         printf("requests   %.0f/s (%llu in %.3f s)\n", figures->requests_per_s,
                (llu)figures->requests, figures->seconds);
         print_latency(run->shared_keys ? "release  " : "latency  ", &run->latency);
-        if (run->shared_keys && options->limit == 1)
-            print_latency("hand-off ", &run->hand_off);
         printf("generator  %.3f us CPU per request\n", figures->own_cpu_us);
     }
     if (options->servers > 0 && options->job != JOB_HOLD)

@@ -7,18 +7,6 @@
 typedef unsigned long long llu;
 
 /*
- * Returns the length of the key with the given number. Lengths are pseudo-random and evenly
- * distributed.
- */
-static unsigned key_length(const struct options *options, uint64_t number)
-{
-    unsigned lengths = options->key_bytes_max - options->key_bytes_min + 1;
-    if (lengths == 1)
-        return options->key_bytes_min;
-    return options->key_bytes_min + (unsigned)((number * 0x9E3779B97F4A7C15u >> 32) % lengths);
-}
-
-/*
  * Generates the key for `number`. The key's last eight bytes encode the number, so every number
  * below 2^40 has a unique key.
  */
@@ -28,7 +16,7 @@ static void write_key(const struct options *options, struct slot *slot, uint64_t
                                  "payment:shipment:returns:ledger:archive:audit:replica:job:";
     static const char digits[] = "0123456789abcdefghijklmnopqrstuv";
     _Static_assert(sizeof filler - 1 >= 113, "the widest key was checked against this");
-    unsigned bytes = key_length(options, number), filled = bytes - KEY_BYTES_UNIQUE;
+    unsigned bytes = options->key_bytes, filled = bytes - KEY_BYTES_UNIQUE;
     for (unsigned at = 0; at < filled;) {
         unsigned part = filled - at < sizeof filler - 1 ? filled - at : sizeof filler - 1;
         memcpy(slot->key + at, filler, part);
@@ -57,11 +45,7 @@ static void send_request(struct run *run, struct connection *connection, struct 
     slot->state = state;
     uint8_t *out = connection_room(connection, run->protocol->request_bytes_max);
     if (state == SLOT_ACQUIRING) {
-        unsigned extra = run->next_lease++;
-        if (run->next_lease == options->lease_spread)
-            run->next_lease = 0;
-        connection->out_end += run->protocol->put_acquire(
-            connection, slot, options->wait_ms + extra, options->lease_ms + extra, out);
+        connection->out_end += run->protocol->put_acquire(connection, slot, options->lease_ms, out);
         run->acquires++;
     } else {
         connection->out_end += run->protocol->put_release(connection, slot, out);
@@ -134,11 +118,10 @@ static void check_token(struct run *run, struct connection *connection, const st
     if (run->stage != STAGE_PAIRS || run->shared_keys == NULL)
         return;
     const struct shared_key *shared = &run->shared_keys[slot->key_number];
-    if (shared->release_batch == run->batch && shared->holders >= run->options->limit)
+    if (shared->release_batch == run->batch)
         fail_reply("key %llu was granted with token %llu before token %llu was released",
                    (llu)slot->key_number, (llu)token, (llu)shared->last_token);
-    /* The grants of a semaphore can be read from their connections in any order. */
-    if (token <= shared->last_token && run->options->limit == 1)
+    if (token <= shared->last_token)
         fail_reply("key %llu got token %llu after %llu; tokens must rise",
                    (llu)slot->key_number, (llu)token, (llu)shared->last_token);
 }
@@ -162,11 +145,7 @@ static void take_granted(struct run *run, struct connection *connection, struct 
     }
     if (run->shared_keys != NULL) {
         struct shared_key *shared = &run->shared_keys[slot->key_number];
-        if (run->in_window && shared->released_ns != 0 && run->options->limit == 1)
-            latency_add(&run->hand_off, now_ns - shared->released_ns);
         shared->last_token = token;
-        shared->released_ns = now_ns; /* the release is sent right below */
-        shared->holders = shared->release_batch == run->batch ? shared->holders + 1 : 1;
         shared->release_batch = run->batch;
     } else if (run->in_window) {
         latency_add(&run->latency, now_ns - slot->sent_ns);

@@ -136,7 +136,6 @@ static void fill_or_empty(struct run *run, enum stage stage)
 static void open_window(struct run *run)
 {
     memset(&run->latency, 0, sizeof run->latency);
-    memset(&run->hand_off, 0, sizeof run->hand_off);
     run->in_window = true;
     set_mark(run, &run->window_start, clock_ns(CLOCK_MONOTONIC));
 }

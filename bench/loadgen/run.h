@@ -14,9 +14,7 @@ enum stage { STAGE_FILL, STAGE_PAIRS, STAGE_IDLE, STAGE_EMPTY };
 /* A key that many simulated callers compete for in the "contended" workload. */
 struct shared_key {
     uint64_t last_token;
-    uint64_t released_ns;   /* when its latest release was sent; 0 before the first */
-    uint64_t release_batch; /* the batch at whose end that release is sent */
-    unsigned holders;       /* how many releases are sent at the end of that batch */
+    uint64_t release_batch; /* the batch at whose end its latest release is sent */
 };
 
 struct mark {
@@ -42,15 +40,13 @@ struct run {
     uint64_t acquires, grants, releases, released; /* totals for the whole run */
     uint64_t pairs_started;
     uint64_t next_key_number;
-    unsigned next_lease;  /* which of the lease_spread leases comes next */
 
     uint64_t *held_tokens;
     uint64_t hold_first_key;
     struct shared_key *shared_keys;
 
     bool in_window;
-    struct latency latency;  /* request sent to reply read; contended: releases only */
-    struct latency hand_off; /* contended: release sent to the next holder's grant read */
+    struct latency latency; /* request sent to reply read; contended: releases only */
     struct mark opened, filled, window_start, window_end, emptied;
 };
 

@@ -1,4 +1,4 @@
-/* Protocol versions 4 and 5: the handshake, request encoding and reply parsing. */
+/* Protocol version 4: the handshake, request encoding and reply parsing. */
 #include "connection.h"
 #include "failure.h"
 #include "sha256.h"
@@ -8,6 +8,8 @@
 #include <sys/random.h>
 
 enum {
+    VERSION = 4, /* enough for exclusive locks, so older servers can be measured too */
+    WAIT_MS = 20000,
     GREETING_BYTES = 26,
     NONCE_BYTES = 16,
     HEADER_BYTES = 3,
@@ -70,20 +72,14 @@ static const char *printable(const uint8_t *text, size_t bytes)
     return shown;
 }
 
-/* Version 4 is enough for exclusive locks, so older servers can be measured too. */
-static uint8_t version_of(const struct connection *connection)
-{
-    return connection->limit > 1 ? 5 : 4;
-}
-
 static void read_greeting(struct connection *connection, uint8_t greeting[GREETING_BYTES])
 {
     connection_read_exactly(connection, greeting, GREETING_BYTES, "greeting");
     if (memcmp(greeting, "TICKET", 6) != 0)
         fail_connection("this is not a ticketing server: its first bytes are not 'TICKET'");
-    if (greeting[6] > version_of(connection) || greeting[7] < version_of(connection))
+    if (greeting[6] > VERSION || greeting[7] < VERSION)
         fail_connection("the server speaks versions %u to %u, not %d", greeting[6], greeting[7],
-                        version_of(connection));
+                        VERSION);
 }
 
 static void write_hello(struct connection *connection, const struct options *options,
@@ -97,7 +93,7 @@ static void write_hello(struct connection *connection, const struct options *opt
         fail_connection("the system can't provide random bytes");
     hello[0] = 'H';
     uint8_t *body = put_u16(hello + 1, HELLO_FIXED_BYTES + LABEL_BYTES), *out = body;
-    *out++ = version_of(connection);
+    *out++ = VERSION;
     out = put_u64(out, client_id);
     out = put_u32(out, 1);
     out = put_bytes(out, nonce, NONCE_BYTES);
@@ -136,7 +132,6 @@ static bool open_connection(struct connection *connection, const struct options 
     uint8_t greeting[GREETING_BYTES], nonce[NONCE_BYTES], proof[SHA256_BYTES];
     uint8_t welcome[WELCOME_FIXED_BYTES + LEADER_BYTES_MAX];
     struct hmac hmac;
-    connection->limit = options->limit;
     read_greeting(connection, greeting);
     write_hello(connection, options, greeting, nonce);
     size_t bytes = read_welcome(connection, welcome);
@@ -157,17 +152,15 @@ static bool open_connection(struct connection *connection, const struct options 
 }
 
 static size_t put_acquire(const struct connection *connection, struct slot *slot,
-                          uint32_t wait_ms, uint32_t lease_ms, uint8_t *out)
+                          uint32_t lease_ms, uint8_t *out)
 {
     uint8_t *start = out;
-    bool has_limit = connection->limit > 1;
-    *out++ = has_limit ? 'M' : 'A';
-    out = put_u16(out, (uint16_t)((has_limit ? 18 : 16) + slot->key_bytes));
+    (void)connection;
+    *out++ = 'A';
+    out = put_u16(out, (uint16_t)(16 + slot->key_bytes));
     out = put_u64(out, slot->request_id);
-    out = put_u32(out, wait_ms);
+    out = put_u32(out, WAIT_MS);
     out = put_u32(out, lease_ms);
-    if (has_limit)
-        out = put_u16(out, (uint16_t)connection->limit);
     return (size_t)(put_bytes(out, slot->key, slot->key_bytes) - start);
 }
 

@@ -26,7 +26,7 @@ Welcome = tuple[int, str]
 
 
 def honest(op: int, request_id: int, token: int) -> bytes:
-    if op in b"AM":
+    if op == ord("A"):
         return GRANTED.pack(ord("A"), 20, request_id, token, 0)
     if op == ord("R"):
         return RELEASED.pack(ord("R"), 8, request_id)
@@ -102,7 +102,7 @@ class ScriptedServer:
             for op, body in frames:
                 request_id = int.from_bytes(body[:8], "big")
                 with self._lock:
-                    self._token += op in b"AM"
+                    self._token += op == ord("A")
                     token = self._token
                 connection.sendall(self._answer(op, request_id, token))
         except (OSError, StopIteration):

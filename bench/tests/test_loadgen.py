@@ -156,23 +156,6 @@ def test_a_key_granted_twice_is_detected(loadgen: Path) -> None:
     assert "key 0 was granted with token 2 before token 1 was released" in done.stderr
 
 
-@pytest.mark.parametrize(("limit", "code"), [(2, WRONG_REPLY), (3, 0)])
-def test_one_holder_too_many_is_detected(loadgen: Path, limit: int, code: int) -> None:
-    grants: list[bytes] = []
-
-    def granted_in_threes(op: int, request_id: int, token: int) -> bytes:
-        if op != ord("M"):
-            return honest(op, request_id, token)
-        grants.append(honest(op, request_id, token))
-        return b"".join(grants) if len(grants) == 3 else b""
-
-    with ScriptedServer(granted_in_threes) as server:
-        contended = ("--job", "contended", "--keys", 1, "--connections", 1, "--in-flight", 3)
-        done = run(loadgen, "--port", server.port, *contended, "--limit", limit, "--requests", 6)
-    assert done.returncode == code, done.stderr
-    assert ("token 3 before token 2 was released" in done.stderr) == bool(code)
-
-
 def test_a_wrong_proof_is_detected(loadgen: Path) -> None:
     with ScriptedServer(honest, wrong_proof=True) as server:
         done = short_run(loadgen, server.port)
@@ -238,7 +221,6 @@ def test_a_leader_that_stops_leading_ends_the_run(loadgen: Path) -> None:
         (("--cluster", "one:1x"), "1 to 5 HOST:PORT"),
         (("--cluster", "one:1", "--protocol", "redis"), "needs --protocol ticketing"),
         (("--server-pid", "1,x"), "--server-pid is 'x'"),
-        (("--key-bytes", "40-20"), "40 to 128"),
         (("--connections", "0"), "1 to 10000"),
         (("--requests", "3"), "even number"),
         (("--seconds", "nan"), "0 to 3600"),

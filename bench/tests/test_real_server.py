@@ -31,9 +31,8 @@ def where(server: ServerProcess) -> tuple[str | int, ...]:
     [
         (("--connections", 5, "--in-flight", 16, "--requests", 4000), 2000),
         (("--connections", 5, "--in-flight", 1, "--requests", 400), 200),
-        (("--connections", 3, "--in-flight", 9, "--key-bytes", "8-128", "--requests", 2000), 1000),
+        (("--connections", 3, "--in-flight", 9, "--key-bytes", 128, "--requests", 2000), 1000),
         (("--connections", 2, "--in-flight", 8, "--distinct-keys", "--requests", 2000), 1000),
-        (("--connections", 2, "--in-flight", 8, "--lease-spread", 999, "--requests", 2000), 1000),
         (("--hold", 500, "--connections", 4, "--in-flight", 4, "--requests", 400), 700),
         (("--job", "hold", "--hold", 3000), 3000),
         (("--job", "contended", "--keys", 4, "--connections", 5, "--requests", 2000), 1000),
@@ -54,17 +53,6 @@ def test_every_reply_is_right_and_nothing_stays(
     assert counters.requests["acquire", "granted"] == pairs
     assert counters.requests["release", "released"] == pairs
     assert (counters.tickets, counters.waiters_attached, counters.waiters_detached) == (0, 0, 0)
-
-
-def test_a_semaphore_is_served(
-    loadgen: Path, start_ticketing_server: Callable[..., ServerThread]
-) -> None:
-    server = start_ticketing_server()
-    job = ("--job", "contended", "--keys", 4, "--limit", 3, "--connections", 5, "--requests", 2000)
-    report(run(loadgen, "--port", server.address[1], "--json", *job))
-    counters = server.counters()
-    assert counters.requests["acquire_limited", "granted"] == 1000
-    assert counters.tickets == 0
 
 
 def test_a_unix_socket_is_served_alike(
