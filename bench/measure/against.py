@@ -16,7 +16,7 @@ from pathlib import Path
 
 from measure import clients, other_servers, redis_servers, servers
 from measure.clients import ROOT, Program
-from measure.figure import OURS, Plan
+from measure.figure import OURS, Plan, in_turns
 
 _BUILT = shutil.ignore_patterns("build", "target", "node_modules", "dist", "obj", ".venv")
 
@@ -47,5 +47,5 @@ def _row(plan: Plan, program: Program, other: Path) -> str:
 
         roots = {"other": other, "ours": ROOT, "control": other}
         sides = {side: partial(cpu_us, root) for side, root in roots.items()}
-        values = other_servers.values_in_turns(sides, plan.rounds)
-    return other_servers.row(f"{program.title_with(callers)}, µs CPU per pair", values)
+        rounds = list(in_turns(sides, plan.rounds))
+    return other_servers.row(f"{program.title_with(callers)}, µs CPU per pair", rounds)

@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, TypeVar
 
 Round = dict[str, dict[str, Any]]
+_Value = TypeVar("_Value")
 OURS = "ticketing"
 BEST = "the best peer"
 """As `Figure.peer`, this stands for the other side whose median is best."""
@@ -171,7 +172,7 @@ def longest_ms(run: dict[str, Any]) -> float:
     return float(run["latency"]["max_us"]) / 1e3
 
 
-def in_turns(sides: Mapping[str, Callable[[], dict[str, Any]]], rounds: int) -> Iterator[Round]:
+def in_turns(sides: Mapping[str, Callable[[], _Value]], rounds: int) -> Iterator[dict[str, _Value]]:
     """Measure every side once per round. The order rotates, so that drift favours no side."""
     order = list(sides)
     for _ in range(rounds):

@@ -10,13 +10,13 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from pathlib import Path
 
 from measure import daemon, load, servers, steady_figures
-from measure.figure import Plan, Spread, longest_ms, server_cpu_us
+from measure.figure import Plan, Spread, in_turns, longest_ms, server_cpu_us
 from measure.servers import Running
 from measure.table import span
 
@@ -42,30 +42,34 @@ def compare(plan: Plan, checkout: Path) -> Iterator[str]:
                 running = {side: stack.enter_context(start()) for side, start in starts.items()}
                 for title, job in JOBS.items():
                     cpu = {side: partial(_cpu_us, plan, job, running[side]) for side in running}
-                    values = values_in_turns(cpu, plan.rounds)
-                    yield row(f"{name}, {title}, µs CPU per request", values)
+                    rounds = in_turns(cpu, plan.rounds)
+                    yield row(f"{name}, {title}, µs CPU per request", rounds)
             memory = {side: partial(_held_mb, start) for side, start in starts.items()}
-            values = values_in_turns(memory, min(plan.rounds, 3))
-            yield row(f"{name}, MB with {HELD:,} tickets", values)
+            rounds = in_turns(memory, min(plan.rounds, 3))
+            yield row(f"{name}, MB with {HELD:,} tickets", rounds)
     sources = checkout / "server" / "engine"
     if shutil.which("cargo") and (sources / "node").is_dir():
         other_program = daemon.build(sources, TARGET)
         programs = {"other": other_program, "ours": daemon.program(), "control": other_program}
         for held in steady_figures.GOALS:
             waits = {side: partial(_longest_ms, plan, programs[side], held) for side in programs}
-            values = values_in_turns(waits, min(plan.rounds, steady_figures.ROUNDS_MAX))
-            yield row(f"three ticketingd, steady, {held:,} other locks, longest wait, ms", values)
+            rounds = in_turns(waits, min(plan.rounds, steady_figures.ROUNDS_MAX))
+            yield row(f"three ticketingd, steady, {held:,} other locks, longest wait, ms", rounds)
 
 
-def row(title: str, values: Mapping[str, list[float]]) -> str:
+def row(title: str, rounds: Iterable[Mapping[str, float]]) -> str:
     """Return the table row for the values of the sides `other`, `ours` and `control`."""
-    ratio, control = (
-        Spread.of([one / other for one, other in zip(values[side], values["other"], strict=True)])
-        for side in ("ours", "control")
-    )
+    values = [
+        (it["other"], it["ours"], it["ours"] / it["other"], it["control"] / it["other"])
+        for it in rounds
+    ]
+    other, ours, ratio, control = (Spread.of(list(column)) for column in zip(*values, strict=True))
     said = "met" if ratio.median <= max(RATIO_MAX, control.most) else "NOT MET"
-    spreads = (Spread.of(values["other"]), Spread.of(values["ours"]), ratio, control)
-    cells = (title, *map(span, spreads), f"≤ {RATIO_MAX} or the control {said}")
+    cells = (
+        title,
+        *map(span, (other, ours, ratio, control)),
+        f"≤ {RATIO_MAX} or the control {said}",
+    )
     return f"| {' | '.join(cells)} |"
 
 
@@ -94,19 +98,6 @@ def _servers(plan: Plan, checkout: Path, scratch: Path) -> Iterator[tuple[str, S
         daemon.program()  # Build it before the measurements begin.
         other = partial(servers.ticketingd, program=daemon.build(sources, TARGET))
         yield "ticketingd", other, servers.ticketingd
-
-
-def values_in_turns(
-    sides: Mapping[str, Callable[[], float]], rounds: int
-) -> dict[str, list[float]]:
-    """Measure every side once per round, in a rotating order, and return each side's values."""
-    values: dict[str, list[float]] = {side: [] for side in sides}
-    order = list(sides)
-    for _ in range(rounds):
-        for side in order:
-            values[side].append(sides[side]())
-        order.append(order.pop(0))
-    return values
 
 
 def _cpu_us(plan: Plan, job: str, server: Running) -> float:

@@ -101,8 +101,8 @@ def test_the_table_says_what_is_not_met() -> None:
 def test_a_server_may_differ_from_the_other_checkout_as_much_as_the_control(
     ours: float, control: float, is_met: bool
 ) -> None:
-    values = {"other": [1.0] * 3, "ours": [ours] * 3, "control": [1.0, 1.0, control]}
-    assert other_servers.row("pairs", values).endswith("control met |") == is_met
+    rounds = [{"other": 1.0, "ours": ours, "control": each} for each in (1.0, 1.0, control)]
+    assert other_servers.row("pairs", rounds).endswith("control met |") == is_met
 
 
 def test_the_peer_that_uses_less_cpu_counts() -> None:
