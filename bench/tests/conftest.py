@@ -10,21 +10,15 @@ from pathlib import Path
 import pytest
 
 BENCH = Path(__file__).resolve().parents[1]
-SOURCES = BENCH / "loadgen"
 sys.path.insert(0, str(BENCH))
 
 
 @pytest.fixture(scope="session")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build the load generator from a clean copy of its source.
-
-    Return the build directory.
-    """
+def built() -> Path:
+    """Build the load generator where the benchmarks look for it, and return that folder."""
     if shutil.which("gcc") is None or shutil.which("make") is None:
         pytest.skip("no gcc or no make: the load generator is in C; apt install gcc make")
-    folder = tmp_path_factory.mktemp("loadgen")
-    for source in [*SOURCES.glob("*.[ch]"), SOURCES / "Makefile"]:
-        shutil.copy(source, folder)
+    folder = BENCH / "loadgen"
     done = subprocess.run(
         ["make", "-C", folder], capture_output=True, text=True, timeout=300, check=False
     )

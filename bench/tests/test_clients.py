@@ -11,6 +11,8 @@ from measure import against, clients, redis_servers, table
 from measure.clients import ROOT
 from measure.figure import Plan, Result
 
+from tools.builds.ticketingd_build import ticketingd_path
+
 
 def row(name: str, *lines: str, work_s: float = 0) -> str:
     """Return the printed row for a program's output."""
@@ -49,8 +51,11 @@ def test_a_lone_callers_work_is_not_counted_and_the_quickest_set_up_is_its_peer(
     not all(map(redis_servers.find, redis_servers.KINDS)),
     reason="no Redis 8 or Valkey 9: ./nox -s toolchains",
 )
-def test_the_other_checkout_is_measured_with_its_own_client(tmp_path: Path) -> None:
+def test_the_other_checkout_is_measured_with_its_own_client(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     pytest.importorskip("redis", reason="the Python benchmark needs the package redis")
+    monkeypatch.setenv("TICKETINGD", ticketingd_path())
     source, log = tmp_path / "clients" / "python" / "src", tmp_path / "imports"
     shutil.copytree(ROOT / "clients" / "python" / "src", source)
     with (source / "ticketing" / "__init__.py").open("a") as module:

@@ -19,8 +19,8 @@ def test_memory_is_no_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> N
         machine.check_disk(tmp_path)
 
 
+@pytest.mark.usefixtures("built")
 def test_a_cluster_is_loaded_through_its_leader(tmp_path: Path) -> None:
-    load.build()
     with clusters.ticketing(sys.executable, tmp_path) as cluster:
         figures = load.cluster_pairs(cluster, in_flight=4, seconds=0.5)
     assert figures["leader"] == cluster.addresses[cluster.leader]
@@ -31,8 +31,8 @@ def test_a_cluster_is_loaded_through_its_leader(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(shutil.which("go") is None, reason="no Go: https://go.dev/dl")
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "TLS"])
+@pytest.mark.usefixtures("built")
 def test_both_clusters_are_loaded_through_their_go_clients(tls: bool, tmp_path: Path) -> None:
-    load.build()
     load.build_cluster_program()
     plan = Plan(sys.executable, 1, 0.5, tmp_path)
     [sides] = cluster_figures.beside_etcd(plan, slower=True, tls=tls, callers=2)
@@ -43,8 +43,8 @@ def test_both_clusters_are_loaded_through_their_go_clients(tls: bool, tmp_path: 
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.usefixtures("built")
 def test_a_steady_run_holds_other_locks_and_reports_the_largest_node(tmp_path: Path) -> None:
-    load.build()
     run = steady_figures.run(Plan(sys.executable, 1, 0.02, tmp_path), "", held=5_000)
     assert run["verified"]["granted"] > run["hold"] == 5_000
     assert run["mb"] * 1e6 / 1024 >= run["server_rss_kib"]["filled"] / clusters.NODES
