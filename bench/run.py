@@ -23,13 +23,13 @@ from measure import (
     against,
     clients,
     clusters,
-    daemon,
     failures,
+    host,
     load,
-    machine,
     other_servers,
     page,
     redis_servers,
+    release_build,
     servers,
     silent_leader,
     table,
@@ -45,15 +45,15 @@ ROUNDS = 5
 OTHER_USE_MAX = 0.1
 FAILURES = "failures"
 MISSING = {
-    "engine": servers.ENGINE_MISSING,
-    "ticketingd": daemon.MISSING,
+    "compiled_table": servers.COMPILED_TABLE_MISSING,
+    "ticketingd": release_build.MISSING,
     "redis": redis_servers.MISSING,
     "go": load.GO_MISSING,
     "etcd": "ETCD IS MISSING: it is built with Go.",
 }
 VERSIONS: dict[str, Callable[[], str]] = {
-    "engine": servers.engine_version,
-    "ticketingd": daemon.version,
+    "compiled_table": servers.compiled_table_version,
+    "ticketingd": release_build.version,
     "redis": redis_servers.versions,
     "go": load.go_version,
     "etcd": lambda: load.go_version() and clusters.etcd_version(load.build_etcd()),
@@ -242,12 +242,12 @@ def measure_all(figures: list[Figure], arguments: argparse.Namespace) -> int:
     if any("go" in figure.needs for figure in figures):
         load.build_cluster_program()
     if any(figure.on_disk for figure in figures):
-        machine.check_disk(arguments.disk)
+        host.check_disk(arguments.disk)
     for figure in figures:
         figure.prepare()
-    if (used := machine.other_use()) > OTHER_USE_MAX:
+    if (used := host.other_use()) > OTHER_USE_MAX:
         print(f"OTHER PROGRAMS USE {used:.0%} OF THE CORES: expect noise.", file=sys.stderr)
-    where = machine.describe(arguments.python, arguments.disk)
+    where = host.describe(arguments.python, arguments.disk)
     where |= {name: version or "missing" for name, version in versions.items()}
     plan = plan_of(arguments)
     if any(figure.table == "server" for figure in figures):
@@ -261,7 +261,7 @@ def measure_all(figures: list[Figure], arguments: argparse.Namespace) -> int:
         except (BenchError, ServerBroken, TimeoutError, CalledProcessError) as error:
             errors.append(f"{figure.name} WAS LEFT OUT: {error}")
             print(errors[-1], file=sys.stderr, flush=True)
-    where["other_use_of_the_cores"] = f"{used:.0%} before, {machine.other_use():.0%} after"
+    where["other_use_of_the_cores"] = f"{used:.0%} before, {host.other_use():.0%} after"
     where["duration"] = f"{time.monotonic() - began:.0f} s"
     write(where, results)
     if notice or errors:

@@ -12,7 +12,7 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from measure import clusters, daemon, load
+from measure import clusters, load, release_build
 from measure.figure import Figure, Gate, Plan, Round, in_turns, p50_ms, p99_ms, requests_per_s
 
 
@@ -46,7 +46,7 @@ def beside_etcd(
 
 
 def _ticketingd_beside_etcd(plan: Plan, **options: Any) -> Iterator[Round]:
-    return beside_etcd(plan, daemon.program(), **options)
+    return beside_etcd(plan, release_build.program(), **options)
 
 
 def _callers(callers: int) -> str:

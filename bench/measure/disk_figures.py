@@ -14,7 +14,7 @@ from typing import Any
 
 from ticketing_server.testing import ServerProcess
 
-from measure import daemon, load, redis_servers, servers
+from measure import load, redis_servers, release_build, servers
 from measure.figure import BEST, OURS, Figure, Gate, Plan, Round, in_turns, requests_per_s
 from measure.servers import Running
 
@@ -27,7 +27,7 @@ def _durable(plan: Plan, name: str) -> Iterator[Running]:
         if name == PYTHON:
             servers.configure(server, plan.python, ["--engine=native"])
         else:
-            server.program = [daemon.program()]
+            server.program = [release_build.program()]
         server.arguments = [*server.arguments, f"--data-dir={folder}"]
         server.start()
         yield Running("ticketing", server.address[1], server.pid)
@@ -69,6 +69,6 @@ def _figure(name: str, in_flight: int, gate: float, peer: str) -> Figure:
 
 
 FIGURES = (
-    _figure("ticketingd-disk", 64, 3, "engine"),
+    _figure("ticketingd-disk", 64, 3, "compiled_table"),
     _figure("ticketingd-disk-one", 1, 1, "redis"),
 )

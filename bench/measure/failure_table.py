@@ -17,8 +17,8 @@ HOLDERS = 12
 RESOLUTION_S = 0.05
 #: Shorter gaps between grants are only jitter.
 GAP_S_MIN = 0.25
-NATIVE, PYTHON, ETCD = "ticketingd", "python", "etcd"
-TITLES = {NATIVE: "`ticketingd`", PYTHON: "Python nodes", ETCD: "etcd"}
+TICKETINGD, PYTHON, ETCD = "ticketingd", "python", "etcd"
+TITLES = {TICKETINGD: "`ticketingd`", PYTHON: "Python nodes", ETCD: "etcd"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class Outcome:
         grants = sorted(at for at, event in events if event == "granted" and began < at < ended)
         losses = [at for at, event in events if event == "lost" and at < ended]
         if any(at < began for at in losses):
-            raise BenchError("a lock was lost before the fault: this machine is too busy")
+            raise BenchError("a lock was lost before the fault: this host is too busy")
         gaps = [later - earlier for earlier, later in pairwise([began, *grants, ended])]
         return cls(sum(gap for gap in gaps if gap > GAP_S_MIN), gaps[-1] > GAP_S_MIN, len(losses))
 
@@ -73,10 +73,10 @@ def from_json(saved: Iterable[Mapping[str, Any]]) -> dict[Trial, Outcome]:
     return {Trial(**each["trial"]): Outcome(**each["outcome"]) for each in saved}
 
 
-def is_worse(native: Sequence[Outcome], python: Sequence[Outcome]) -> bool:
+def is_worse(ticketingd: Sequence[Outcome], python: Sequence[Outcome]) -> bool:
     """Return whether the median of ticketingd's rounds is worse than the worst Python round."""
-    ours, theirs = _ranked(native)[len(native) // 2], _ranked(python)[-1]
-    if median_high(one.lost for one in native) > max(one.lost for one in python):
+    ours, theirs = _ranked(ticketingd)[len(ticketingd) // 2], _ranked(python)[-1]
+    if median_high(one.lost for one in ticketingd) > max(one.lost for one in python):
         return True
     if ours.is_ongoing != theirs.is_ongoing:
         return ours.is_ongoing
@@ -89,7 +89,7 @@ def worse_rows(outcomes: Outcomes) -> list[str]:
     return [
         name
         for name, sides in _rows(outcomes).items()
-        if {NATIVE, PYTHON} <= set(sides) and is_worse(sides[NATIVE], sides[PYTHON])
+        if {TICKETINGD, PYTHON} <= set(sides) and is_worse(sides[TICKETINGD], sides[PYTHON])
     ]
 
 
@@ -102,10 +102,10 @@ def missing_cells(outcomes: Outcomes) -> list[str]:
 def lines(outcomes: Outcomes) -> list[str]:
     """Return the table. Each of its faults must have been tried on each of its systems."""
     systems = [system for system in TITLES if any(trial.system == system for trial in outcomes)]
-    has_verdict = {NATIVE, PYTHON} <= set(systems)
+    has_verdict = {TICKETINGD, PYTHON} <= set(systems)
     head = ["fault", *(f"{TITLES[system]}, s without grants" for system in systems)]
     head += [f"{TITLES[system]}, locks lost" for system in systems]
-    head += [f"{TITLES[NATIVE]} against {TITLES[PYTHON]}"] * has_verdict
+    head += [f"{TITLES[TICKETINGD]} against {TITLES[PYTHON]}"] * has_verdict
     rows, worse = [head, ["---"] * len(head)], worse_rows(outcomes)
     for name, by_system in _rows(outcomes).items():
         sides = [by_system[system] for system in systems]

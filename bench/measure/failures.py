@@ -22,8 +22,8 @@ from pathlib import Path
 from ticketing_conformance.cluster import network
 from ticketing_server.driver.environment import clean_environment
 
-from measure import clusters, daemon, failure_table, load, machine, namespaces, servers, table
-from measure.failure_table import ETCD, HOLDERS, NATIVE, PYTHON, Outcome, Trial
+from measure import clusters, failure_table, host, load, namespaces, release_build, servers, table
+from measure.failure_table import ETCD, HOLDERS, PYTHON, TICKETINGD, Outcome, Trial
 from measure.faults import FAULTS, start_name_servers
 from measure.figure import Plan
 from measure.servers import BenchError
@@ -37,7 +37,7 @@ STAGGER_S = 0.5
 #: The time that the nodes get to adapt to slow links, before a further fault.
 SETTLE_S = 8
 BUSY_MAX = 0.8
-SYSTEMS = {NATIVE: namespaces.Ticketing, PYTHON: namespaces.Ticketing, ETCD: namespaces.Etcd}
+SYSTEMS = {TICKETINGD: namespaces.Ticketing, PYTHON: namespaces.Ticketing, ETCD: namespaces.Etcd}
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
 
 
@@ -67,18 +67,18 @@ def run(plan: Plan, faults: Sequence[str], systems: Sequence[str], logs: Path) -
     absent = [name for name in ("unshare", "strace", "go") if shutil.which(name) is None]
     if reason := network.missing() or (absent and f"install {' and '.join(absent)}"):
         raise BenchError(f"--only failures can't run here: {reason}")
-    machine.check_disk(plan.disk)
+    host.check_disk(plan.disk)
     print("bench: building the servers and the clients …", file=sys.stderr, flush=True)
     load.build_cluster_program()
     programs = {PYTHON: [plan.python, "-m", "ticketing_server"]}
-    where = machine.describe(plan.python, plan.disk)
+    where = host.describe(plan.python, plan.disk)
     if PYTHON in systems:
-        where["engine"] = servers.engine_version() or "missing"
-    if NATIVE in systems:
-        where[NATIVE] = daemon.version()
-        if not where[NATIVE]:
-            raise BenchError(daemon.MISSING)
-        programs[NATIVE] = [daemon.program()]
+        where["compiled_table"] = servers.compiled_table_version() or "missing"
+    if TICKETINGD in systems:
+        where[TICKETINGD] = release_build.version()
+        if not where[TICKETINGD]:
+            raise BenchError(release_build.MISSING)
+        programs[TICKETINGD] = [release_build.program()]
     if ETCD in systems:
         programs[ETCD] = [load.build_etcd()]
         where[ETCD] = clusters.etcd_version(load.build_etcd())
@@ -95,7 +95,7 @@ def run(plan: Plan, faults: Sequence[str], systems: Sequence[str], logs: Path) -
     saved = {"machine": where, "failures": failure_table.as_json(outcomes)}
     (logs / "table.json").write_text(json.dumps(saved, indent=1) + "\n", encoding="utf-8")
     if busiest > BUSY_MAX:
-        where["cpu_use"] += "; THE MACHINE WAS TOO BUSY, so the times include waits for the CPU"
+        where["cpu_use"] += "; THE HOST WAS TOO BUSY, so the times include waits for the CPU"
     report = "\n".join([*table.facts(where), "", *failure_table.lines(outcomes), ""])
     (logs / "table.md").write_text(report, encoding="utf-8")
     print(f"{report}\nSaved as {logs / 'table.json'}")
@@ -135,12 +135,12 @@ def _side_by_side(
 
         for trial in trials:
             answer(trial)
-        began, idle_before = time.monotonic(), machine.idle_seconds()
+        began, idle_before = time.monotonic(), host.idle_seconds()
         for trial in trials:
             print("begin", file=processes[trial].stdin, flush=True)
             time.sleep(STAGGER_S)
         outcomes = {trial: Outcome(**json.loads(answer(trial))) for trial in trials}
-        return outcomes, 1 - (machine.idle_seconds() - idle_before) / (time.monotonic() - began)
+        return outcomes, 1 - (host.idle_seconds() - idle_before) / (time.monotonic() - began)
 
 
 def _run_trial(trial: Trial, data: Path, logs: Path, program: Sequence[str]) -> Outcome:

@@ -12,7 +12,7 @@ from signal import SIGKILL
 from statistics import median
 
 from bench.soak.herd import describe_losses, go_clients
-from measure import clusters, daemon
+from measure import clusters, release_build
 from measure.figure import OURS, Figure, Plan, Round, in_turns
 from measure.servers import BenchError
 
@@ -39,7 +39,10 @@ def fail_over(plan: Plan, program: str, clients: int = CLIENTS) -> dict[str, flo
 def _measure(plan: Plan) -> Iterator[Round]:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    sides = {PYTHON: partial(fail_over, plan, ""), OURS: partial(fail_over, plan, daemon.program())}
+    sides = {
+        PYTHON: partial(fail_over, plan, ""),
+        OURS: partial(fail_over, plan, release_build.program()),
+    }
     yield from in_turns(sides, min(plan.rounds, ROUNDS_MAX))
 
 

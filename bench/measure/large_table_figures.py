@@ -16,7 +16,7 @@ from typing import Any
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess
 
-from measure import clusters, daemon, load
+from measure import clusters, load, release_build
 from measure.figure import OURS, Figure, Gate, Plan, Round, in_turns, longest_ms
 from measure.servers import BenchError
 
@@ -33,7 +33,7 @@ def _metric(server: ServerProcess, name: str) -> float:
 
 def _under_load(plan: Plan, held: int, seconds: float) -> dict[str, Any]:
     with clusters.ticketing(
-        plan.python, plan.disk, prefix=load.SLOWER_DISK, program=daemon.program()
+        plan.python, plan.disk, prefix=load.SLOWER_DISK, program=release_build.program()
     ) as cluster:
         term = _metric(cluster.nodes[cluster.leader], "raft_term")
         measured = load.cluster_pairs(
@@ -63,7 +63,7 @@ def _cpu_ns(pid: int) -> int:
 def _end_together(count: int) -> dict[str, Any]:
     """Freeze a server until its leases are over, and return the CPU time that ending one takes."""
     with closing(ServerProcess()) as server:
-        server.program = [daemon.program()]
+        server.program = [release_build.program()]
         server.start()
         words = [str(load.FOLDER / "loadgen"), "--job=hold", f"--port={server.address[1]}"]
         words += [f"--hold={count}", f"--lease-ms={LEASE_S * 1000}", f"--seconds={LEASE_S}"]

@@ -159,7 +159,7 @@ def _figures_of(command: list[str], environment: dict[str, str]) -> dict[str, An
 def _check_requests(figures: dict[str, Any]) -> dict[str, Any]:
     if not figures["requests"]:
         raise BenchError(
-            f"no reply from {figures['protocol']} within the measured time: this machine is"
+            f"no reply from {figures['protocol']} within the measured time: this host is"
             " too busy to measure on, or --seconds is too short"
         )
     return figures

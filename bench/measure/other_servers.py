@@ -1,7 +1,7 @@
 """Compares the cost of exclusive locks with the servers of another checkout.
 
 Each round measures the other server twice. The ratio of those two runs is the control: it shows
-how large a difference the machine's noise can produce.
+how large a difference the host's noise can produce.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from pathlib import Path
 
-from measure import daemon, load, servers, steady_figures
+from measure import load, release_build, servers, steady_figures
 from measure.figure import Plan, Spread, in_turns, longest_ms, server_cpu_us
 from measure.servers import Running
 from measure.table import span
@@ -23,7 +23,7 @@ from measure.table import span
 RATIO_MAX = 1.03
 JOBS = {"50 × 64": "pairs", "50 × 64, contended": "contended"}
 HELD = 100_000
-TARGET = daemon.ENGINE / "target" / "other"
+TARGET = release_build.WORKSPACE / "target" / "other"
 HEAD = (
     "| workload | other checkout | this one | ratio | control | target |",
     "| --- | --- | --- | --- | --- | --- |",
@@ -49,8 +49,12 @@ def compare(plan: Plan, checkout: Path) -> Iterator[str]:
             yield row(f"{name}, MB with {HELD:,} tickets", rounds)
     sources = checkout / "server" / "engine"
     if shutil.which("cargo") and (sources / "node").is_dir():
-        other_program = daemon.build(sources, TARGET)
-        programs = {"other": other_program, "ours": daemon.program(), "control": other_program}
+        other_program = release_build.build(sources, TARGET)
+        programs = {
+            "other": other_program,
+            "ours": release_build.program(),
+            "control": other_program,
+        }
         for held in steady_figures.GOALS:
             waits = {side: partial(_longest_ms, plan, programs[side], held) for side in programs}
             rounds = in_turns(waits, min(plan.rounds, steady_figures.ROUNDS_MAX))
@@ -84,8 +88,8 @@ def _servers(plan: Plan, checkout: Path, scratch: Path) -> Iterator[tuple[str, S
     """Build the other checkout's servers. Yield each one's name, and how to start both sides."""
     imports = {"PYTHONPATH": os.pathsep.join([str(checkout / "server" / "src"), str(scratch)])}
 
-    def with_table(engine: str) -> tuple[Start, Start]:
-        ours = partial(servers.ticketing, plan.python, "--engine", engine)
+    def with_table(table: str) -> tuple[Start, Start]:
+        ours = partial(servers.ticketing, plan.python, "--engine", table)
         return partial(ours, variables=imports), ours
 
     yield "Python table", *with_table("python")
@@ -95,8 +99,8 @@ def _servers(plan: Plan, checkout: Path, scratch: Path) -> Iterator[tuple[str, S
     sources = checkout / "server" / "engine"
     yield "compiled table", *with_table("native")
     if (sources / "ticketingd").is_dir():
-        daemon.program()  # Build it before the measurements begin.
-        other = partial(servers.ticketingd, program=daemon.build(sources, TARGET))
+        release_build.program()  # Build it before the measurements begin.
+        other = partial(servers.ticketingd, program=release_build.build(sources, TARGET))
         yield "ticketingd", other, servers.ticketingd
 
 

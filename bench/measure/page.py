@@ -22,7 +22,7 @@ PICTURE = chart.CHART.relative_to(ROOT)
 PAGE = chart.RESULTS.relative_to(ROOT)
 README = Path("README.md")
 #: The tables that may come from a run of their own. All others share one description of the
-#: machine, and the README's claims and chart draw on them, so they are published together.
+#: host, and the README's claims and chart draw on them, so they are published together.
 SEPARATE = ("disk", "herd", "lone-clients", "clients")
 
 
@@ -30,7 +30,7 @@ SEPARATE = ("disk", "herd", "lone-clients", "clients")
 class Saved:
     """The contents of saved runs. Later files replace the rows of earlier ones."""
 
-    machines: list[dict[str, str]] = field(default_factory=list)
+    hosts: list[dict[str, str]] = field(default_factory=list)
     """The description of each run that has rows other than failures."""
     rounds: dict[str, list[Round]] = field(default_factory=dict)
     failures: dict[Trial, Outcome] = field(default_factory=dict)
@@ -48,7 +48,7 @@ class Saved:
                 note = "Rounds: {rounds}. Duration: {duration}. CPU use: {cpu_use}."
                 self.failure_notes.append(note.format_map(saved["machine"]))
             else:
-                self.machines.append(saved["machine"])
+                self.hosts.append(saved["machine"])
                 self.rounds |= {figure["name"]: figure["rounds"] for figure in saved["figures"]}
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise BenchError(f"{path} is not the JSON file of a saved run: {error}") from error
@@ -146,7 +146,7 @@ def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
         blocks["failures"] = [*failure_table.lines(saved.failures), "", *saved.failure_notes]
     texts = {PAGE: filled((root / PAGE).read_text("utf-8"), blocks)}
     if names - set(SEPARATE):
-        texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(saved.machines[0])})
+        texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(saved.hosts[0])})
         texts[README] = filled((root / README).read_text("utf-8"), {"headline": headline(results)})
         texts[PICTURE] = chart.draw(texts[PAGE])
     for path, text in texts.items():

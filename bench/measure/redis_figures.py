@@ -77,8 +77,8 @@ def _cpu_figures(
         )
 
 
-def _with_table(engine: str) -> Start:
-    return lambda plan: servers.ticketing(plan.python, "--engine", engine)
+def _with_table(table: str) -> Start:
+    return lambda plan: servers.ticketing(plan.python, "--engine", table)
 
 
 def _ticketingd(_plan: Plan) -> AbstractContextManager[Running]:
@@ -87,7 +87,9 @@ def _ticketingd(_plan: Plan) -> AbstractContextManager[Running]:
 
 FIGURES = (
     *_cpu_figures("ticketingd", "`ticketingd`", _ticketingd, (0.12, 0.83), "ticketingd"),
-    *_cpu_figures("native", "compiled table", _with_table("native"), (0.18, 1.19), "engine"),
+    *_cpu_figures(
+        "native", "compiled table", _with_table("native"), (0.18, 1.19), "compiled_table"
+    ),
     *_cpu_figures("python", "Python table", _with_table("python"), (0.86, 1.39)),
     Figure(
         "contended-key",

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bench.soak.herd import describe_losses, go_clients, print_return
-from measure import clusters, daemon, namespaces
+from measure import clusters, namespaces, release_build
 from measure.failures import UNSHARE
 from measure.faults import FAULTS
 
@@ -65,7 +65,9 @@ def _watch(options: argparse.Namespace, program: Sequence[str], data: Path, logs
 def main() -> int:
     """Run the test once, in namespaces that end with it."""
     options = _parse()
-    program = [sys.executable, "-m", "ticketing_server"] if options.python else [daemon.program()]
+    program = (
+        [sys.executable, "-m", "ticketing_server"] if options.python else [release_build.program()]
+    )
     if "RELAYED_HERD_DATA" not in os.environ:
         _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

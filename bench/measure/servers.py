@@ -16,13 +16,13 @@ from pathlib import Path
 
 from ticketing_server.testing import ServerProcess
 
-from measure import daemon
+from measure import release_build
 
 START_SECONDS = 30.0
 STOP_SECONDS = 15.0
 SERVER_CPU = 0
 GENERATOR_CPU = 1
-ENGINE_MISSING = (
+COMPILED_TABLE_MISSING = (
     "THE COMPILED LOCK TABLE IS MISSING: the rows that use it are left out.\n"
     "Install it and run again:  pip install ./server/engine"
 )
@@ -43,7 +43,7 @@ class Running:
     """The compare-and-delete command, if the protocol is Redis's."""
 
 
-def engine_version() -> str:
+def compiled_table_version() -> str:
     """Return the version of the compiled lock table, or "" if it isn't installed."""
     try:
         return version("ticketing-engine")
@@ -68,7 +68,7 @@ def ticketing(
 def ticketingd(program: str = "") -> Iterator[Running]:
     """Start ticketingd in memory mode. `program` is the path of another build."""
     with closing(ServerProcess()) as server:
-        server.program = [program or daemon.program()]
+        server.program = [program or release_build.program()]
         server.start()
         os.sched_setaffinity(server.pid, {SERVER_CPU})
         yield Running("ticketing", server.address[1], server.pid)

@@ -7,7 +7,7 @@ from functools import partial
 from operator import itemgetter
 from typing import Any
 
-from measure import clusters, daemon, load, redis_servers, servers
+from measure import clusters, load, redis_servers, release_build, servers
 from measure.figure import BEST, OURS, Figure, Gate, Plan, Round, in_turns, requests_per_s
 
 #: A run lasts this many times the plan's seconds, so that it includes its snapshots.
@@ -34,7 +34,7 @@ def _beside_redis(plan: Plan, held: int) -> Iterator[Round]:
     with redis_servers.running(kind) as peer:
         sides = {
             kind.name: partial(load.run, peer, seconds=LENGTH * plan.seconds, **_load(held)),
-            OURS: partial(run, plan, daemon.program(), held),
+            OURS: partial(run, plan, release_build.program(), held),
         }
         yield from in_turns(sides, min(plan.rounds, ROUNDS_MAX))
 

@@ -166,21 +166,19 @@ def lines(name: str, results: Sequence[Result], *, with_goals: bool) -> list[str
     return [f"| {' | '.join(row)} |" for row in head + rows] if rows else []
 
 
-def facts(machine: dict[str, str]) -> list[str]:
+def facts(host: dict[str, str]) -> list[str]:
     """Return the description of a run as a Markdown list."""
-    return [f"- {name.replace('_', ' ')}: {value}" for name, value in machine.items()]
+    return [f"- {name.replace('_', ' ')}: {value}" for name, value in host.items()]
 
 
-def markdown(machine: dict[str, str], results: Sequence[Result]) -> str:
-    """Return the Markdown report: a machine description followed by the results tables."""
+def markdown(host: dict[str, str], results: Sequence[Result]) -> str:
+    """Return the Markdown report: a host description followed by the results tables."""
     legend = "Medians of the rounds, with the range in brackets. A / B is Ticketing / the peer."
     tables = (lines(name, results, with_goals=True) for name in TABLES)
-    return (
-        "\n\n".join("\n".join(part) for part in (facts(machine), [legend], *tables) if part) + "\n"
-    )
+    return "\n\n".join("\n".join(part) for part in (facts(host), [legend], *tables) if part) + "\n"
 
 
-def as_json(machine: dict[str, str], results: Sequence[Result]) -> dict[str, Any]:
+def as_json(host: dict[str, str], results: Sequence[Result]) -> dict[str, Any]:
     """Return all measurements in JSON-serialisable form."""
     figures = [
         {
@@ -191,4 +189,4 @@ def as_json(machine: dict[str, str], results: Sequence[Result]) -> dict[str, Any
         }
         for each in results
     ]
-    return {"machine": machine, "figures": figures}
+    return {"machine": host, "figures": figures}

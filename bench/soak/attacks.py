@@ -2,7 +2,7 @@
 
 One client puts as much load on the server as the limits allow. Meanwhile, a well-behaved client
 acquires and releases locks. The exit code is 0 if the well-behaved client's latency stays low, its
-connection stays open, and a cluster keeps its leader. Run this on an otherwise idle machine: all
+connection stays open, and a cluster keeps its leader. Run this on an otherwise idle host: all
 nodes share one disk, so another program's writes delay all of them at once.
 
 With --max-memory, the test is instead whether the servers survive under a memory cap of that size.
@@ -25,14 +25,14 @@ from statistics import median
 from ticketing_server.settings.values import parse_size
 from ticketing_server.testing import ServerProcess, running_cluster
 
-from bench.measure import daemon
+from bench.measure import release_build
 from bench.soak import capped
 from bench.soak.attackers import ATTACKS, IDLE_CONNECTIONS, LEASES, MEMORY_ATTACKS
 from bench.soak.raw_client import Connection, Victim, victim_of
 from bench.soak.steal import StealMeter
 
 MODES = ("memory", "durable", "cluster")
-DAEMON = "ticketingd"
+TICKETINGD = "ticketingd"
 """The mode that attacks ticketingd, and compares it with the mode `memory`."""
 NOISE_MS = 0.5
 """How much higher the p99 of ticketingd may be. This allows for scheduling noise."""
@@ -51,17 +51,17 @@ _SYNCS = re.compile(r'wal_fsync_duration_seconds_bucket\{le="(?:0\.025|\+Inf)"\}
 
 
 @contextmanager
-def serving(mode: str, engine: str) -> Iterator[ServerProcess]:
+def serving(mode: str, table: str) -> Iterator[ServerProcess]:
     """Start a server or a cluster, and yield the process that serves clients."""
     # Allow one more key for the well-behaved client, and one for the attacker to wait for.
     settings = {"max_held_keys": str(LEASES + 2), "max_connections": str(IDLE_CONNECTIONS + 1)}
-    if mode == DAEMON:
+    if mode == TICKETINGD:
         server = ServerProcess(env=None, **settings)
-        server.program = [daemon.program()]
+        server.program = [release_build.program()]
         with server:
             yield server
         return
-    settings |= {"engine": engine, "listen_v3": "127.0.0.1:0"}
+    settings |= {"engine": table, "listen_v3": "127.0.0.1:0"}
     if mode == "cluster":
         with running_cluster(3, **settings) as cluster:
             yield cluster.nodes[cluster.leader()]
@@ -129,12 +129,12 @@ def keeps_up(name: str, p99s_ms: dict[str, list[float]]) -> bool:
 
     `p99s_ms` has each mode's 99th percentile for every round. Their medians are compared.
     """
-    if not (p99s_ms.get(DAEMON) and p99s_ms.get("memory")):
+    if not (p99s_ms.get(TICKETINGD) and p99s_ms.get("memory")):
         return True
-    ours, reference = median(p99s_ms[DAEMON]), median(p99s_ms["memory"])
+    ours, reference = median(p99s_ms[TICKETINGD]), median(p99s_ms["memory"])
     is_good = ours <= reference + NOISE_MS
     ratio = f"p99 {ours:.2f} ms, × {ours / reference:.2f} of memory mode"
-    print(f"{DAEMON:8} {name}: {ratio}{'' if is_good else ', NOT MET'}", flush=True)
+    print(f"{TICKETINGD:8} {name}: {ratio}{'' if is_good else ', NOT MET'}", flush=True)
     return is_good
 
 
@@ -145,11 +145,11 @@ def withstands(
 
     The measured 99th percentile is added to `p99s_ms`.
     """
-    is_daemon = mode == DAEMON
-    before = {} if is_daemon else json.loads(server.get("/status"))
+    is_ticketingd = mode == TICKETINGD
+    before = {} if is_ticketingd else json.loads(server.get("/status"))
     steal = StealMeter()
-    victim = Victim(server.address, ("", 0), b"") if is_daemon else victim_of(server)
-    is_in_memory = mode in ("memory", DAEMON)
+    victim = Victim(server.address, ("", 0), b"") if is_ticketingd else victim_of(server)
+    is_in_memory = mode in ("memory", TICKETINGD)
     if is_in_memory:
         # These servers are so quick that waits for a core would make up most of the p99.
         with own_core(server.pid):
@@ -176,7 +176,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="attacks", description=__doc__)
     names = [*ATTACKS, *MEMORY_ATTACKS]
     parser.add_argument("--only", action="append", choices=names, help="run only this attack")
-    modes = (*MODES, DAEMON)
+    modes = (*MODES, TICKETINGD)
     parser.add_argument("--mode", action="append", choices=modes, help="test only this mode")
     parser.add_argument(
         "--engine", default="auto", choices=("auto", "native", "python"), help="the lock table"
@@ -204,7 +204,7 @@ def main() -> int:
     for name in given.only or ATTACKS:
         p99s_ms: dict[str, list[float]] = {mode: [] for mode in given.mode or modes}
         for mode in given.rounds * list(p99s_ms):
-            if mode == DAEMON and name.endswith("_v3"):
+            if mode == TICKETINGD and name.endswith("_v3"):
                 print(f"{mode:8} {name}: skipped, because ticketingd has no version 3")
                 continue
             # Flush earlier writes now, so that the kernel doesn't do so during the measurement.

@@ -24,7 +24,7 @@ from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.settings.values import MIB
 from ticketing_server.testing import ClusterProcesses, ServerProcess, start_together
 
-from bench.measure import daemon
+from bench.measure import release_build
 from bench.soak.attackers import ATTACKS, MEMORY_ATTACKS
 from bench.soak.memory_costs import memory_of
 from bench.soak.raw_client import Victim, victim_of
@@ -88,7 +88,7 @@ class Trial:
     """The cap in bytes, the lock table, and the time for an attack that reaches no limit."""
 
     cap: int
-    engine: str
+    table: str
     seconds: float
     sets_max_memory: bool = True
 
@@ -161,7 +161,7 @@ class Trial:
         """Yield the capped servers, with the leader first, and their URL."""
         settings = {"max_memory": str(self.cap)} if self.sets_max_memory else {}
         if mode != "ticketingd":
-            settings |= {"engine": self.engine, "listen_v3": "127.0.0.1:0"}
+            settings |= {"engine": self.table, "listen_v3": "127.0.0.1:0"}
         with (
             tempfile.TemporaryDirectory(prefix="ticketing-capped-") as folder,
             ExitStack() as stack,
@@ -172,7 +172,7 @@ class Trial:
             servers = cluster.nodes if cluster else [ServerProcess(env=None, **settings)]
             for server in servers:
                 stack.callback(server.close)
-                program = [daemon.program()] if mode == "ticketingd" else server.program
+                program = [release_build.program()] if mode == "ticketingd" else server.program
                 limit = f'ulimit -v {self.cap // 1024} && exec "$@"'
                 server.program = ["sh", "-c", limit, "sh", *program]
             start_together(servers)

@@ -16,7 +16,7 @@ from pathlib import Path
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerProcess
 
-from bench.measure import daemon
+from bench.measure import release_build
 from bench.soak.herd import tls_settings
 from bench.soak.raw_client import Connection, acquire, gates, long_reader, long_set
 
@@ -44,7 +44,7 @@ def memory_of(pid: int, field: str = "VmRSS") -> int:
 def _serving(table: str, **settings: str) -> Iterator[ServerProcess]:
     with closing(ServerProcess(env=None, keepalive="1h", **settings)) as server:
         if table == "ticketingd":
-            server.program = [daemon.program()]
+            server.program = [release_build.program()]
         else:
             server.arguments = ["--engine", table]
         server.start()

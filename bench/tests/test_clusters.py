@@ -7,16 +7,16 @@ import sys
 from pathlib import Path
 
 import pytest
-from measure import cluster_figures, clusters, herd_figure, load, machine, steady_figures
+from measure import cluster_figures, clusters, herd_figure, host, load, steady_figures
 from measure.figure import Plan, p50_ms
 from measure.servers import BenchError
 
 
 def test_memory_is_no_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    machine.filesystem(tmp_path)
-    monkeypatch.setattr(machine, "filesystem", lambda folder: "tmpfs")
+    host.filesystem(tmp_path)
+    monkeypatch.setattr(host, "filesystem", lambda folder: "tmpfs")
     with pytest.raises(BenchError, match="use another --disk"):
-        machine.check_disk(tmp_path)
+        host.check_disk(tmp_path)
 
 
 @pytest.mark.usefixtures("built")

@@ -68,7 +68,7 @@ def pauses(*seconds: float, ongoing: bool = False, lost: int = 0) -> list[Outcom
 
 
 @pytest.mark.parametrize(
-    ("native", "python", "worse"),
+    ("ticketingd", "python", "worse"),
     [
         (pauses(1.0, 1.44, 9.0), pauses(1.2, 1.3, 1.4), False),
         (pauses(1.0, 1.46, 1.5), pauses(1.2, 1.3, 1.4), True),
@@ -80,9 +80,9 @@ def pauses(*seconds: float, ongoing: bool = False, lost: int = 0) -> list[Outcom
     ],
 )
 def test_a_row_is_worse_if_its_median_is_beyond_the_range_of_the_python_nodes(
-    native: list[Outcome], python: list[Outcome], worse: bool
+    ticketingd: list[Outcome], python: list[Outcome], worse: bool
 ) -> None:
-    assert is_worse(native, python) is worse
+    assert is_worse(ticketingd, python) is worse
 
 
 def test_every_trial_runs_once_and_beside_the_same_fault_on_the_other_systems() -> None:

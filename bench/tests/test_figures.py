@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from measure import machine, other_servers, redis_servers, table
+from measure import host, other_servers, redis_servers, table
 from measure.figure import BEST, OURS, Result, Spread
 from measure.figures import FIGURES
 from run import figures_named
@@ -133,4 +133,4 @@ def test_only_a_redis_with_compare_and_delete_counts(
     ],
 )
 def test_builds_are_told_apart(arguments: str, kind: str) -> None:
-    assert machine.kind_of_build(arguments) == kind
+    assert host.kind_of_build(arguments) == kind

@@ -29,7 +29,7 @@ from pathlib import Path
 from ticketing_conformance.cluster import network
 from ticketing_conformance.cluster.history import FAULTS_SHOWN
 
-from bench.measure import daemon
+from bench.measure import release_build
 from bench.soak.faults import checks
 from bench.soak.faults.clients import KINDS, POLL_S, Clients
 from bench.soak.faults.nodes import (
@@ -44,11 +44,11 @@ from bench.soak.faults.nodes import (
 )
 
 RESULTS = Path(__file__).resolve().parents[2] / "results"
-NATIVE, PYTHON = "ticketingd", "ticketing-server"
-PROGRAMS = {"native": (NATIVE,), "python": (PYTHON,), "mixed": (NATIVE, PYTHON)}
+TICKETINGD, PYTHON = "ticketingd", "ticketing-server"
+PROGRAMS = {"native": (TICKETINGD,), "python": (PYTHON,), "mixed": (TICKETINGD, PYTHON)}
 #: A brief fault ends at a random moment around the election. Others last until they are noticed.
 LEADER, FOLLOWER, BRIEFLY = "the leader", "a follower", "the leader, briefly"
-#: The limit for one round. It detects only hangs, so that a busy machine can't fail the test.
+#: The limit for one round. It detects only hangs, so that a busy host can't fail the test.
 PATIENCE_S = 300.0
 GRANTS_PER_STEP = 20
 
@@ -177,7 +177,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     seed = random.randrange(1 << 32) if chosen.seed is None else chosen.seed
     programs = PROGRAMS[chosen.nodes]
-    commands = {name: (daemon.program(),) if name == NATIVE else () for name in programs}
+    commands = {name: (release_build.program(),) if name == TICKETINGD else () for name in programs}
     folder = RESULTS / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-faults-{chosen.nodes}-{seed}"
     _say(f"{chosen.slots} {chosen.nodes} nodes, seed {seed}")
     record, draw = checks.Record(), random.Random(seed)

@@ -58,7 +58,7 @@ class Nodes:
         token_file.write_text(SECRET[::-1], encoding="ascii")
         plan = Plan(
             slots,
-            # On a busy machine, a client may be away for longer than the default allows.
+            # On a busy host, a client may be away for longer than the default allows.
             flags=("--reattach-grace=1h", f"--http-token-file={token_file}"),
             environment={"TICKETING_SECRET": SECRET},
             network=True,

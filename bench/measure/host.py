@@ -1,4 +1,4 @@
-"""Describes the benchmark machine and the Python build that runs the server."""
+"""Describes the benchmark host and the Python build that runs the server."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def fdatasync_us(folder: Path) -> float:
 
 
 def idle_seconds() -> float:
-    """Return how long the average core has been idle since the machine started."""
+    """Return how long the average core has been idle since the host started."""
     return float(Path("/proc/uptime").read_text(encoding="ascii").split()[1]) / (
         os.cpu_count() or 1
     )
@@ -133,7 +133,7 @@ def other_use() -> float:
 
 
 def describe(python: str, disk: Path) -> dict[str, str]:
-    """Return the machine details needed to interpret the results."""
+    """Return the host details needed to interpret the results."""
     return {
         "cpu": f"{os.cpu_count()} × {processor()}",
         "system": system(),

@@ -8,7 +8,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-ENGINE = Path(__file__).resolve().parents[2] / "server" / "engine"
+WORKSPACE = Path(__file__).resolve().parents[2] / "server" / "engine"
 MISSING = (
     "CARGO IS MISSING: ticketingd is not built, so it is not measured.\n"
     "Install it and run again:  https://rustup.rs"
@@ -18,7 +18,7 @@ MISSING = (
 @cache
 def program() -> str:
     """Return the path of a release build. Raise OSError if cargo is missing."""
-    return os.environ.get("TICKETINGD") or build(ENGINE, ENGINE / "target")
+    return os.environ.get("TICKETINGD") or build(WORKSPACE, WORKSPACE / "target")
 
 
 def build(sources: Path, target: Path) -> str:
