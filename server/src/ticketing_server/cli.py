@@ -24,7 +24,7 @@ from typing import NoReturn
 from ticketing_server import __version__, banner, certificates
 from ticketing_server.driver import process as service
 from ticketing_server.driver.event_loop import loop_factory
-from ticketing_server.driver.logger import Logger, LineWriter, logs_to_journal, with_priority
+from ticketing_server.driver.logger import LineWriter, Logger, logs_to_journal, with_priority
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK
 from ticketing_server.serve import BindError, DiskError, Service
 from ticketing_server.settings import hints, memory, memory_caps

@@ -37,10 +37,10 @@ ONE, TWO, THREE = (HeartbeatReply(1, 2, 1, number) for number in range(3))
 
 
 def test_each_effect_is_carried_out_in_its_order() -> None:
-    machine = Recorder()
-    interpreter = Interpreter(machine)
+    io = Recorder()
+    interpreter = Interpreter(io)
     interpreter.carry_out(NodeEffects())
-    assert machine.take() == []
+    assert io.take() == []
     install = InstallSnapshot(1, 2, 1, snapshot(3), 1)
     save = Save(1, None, snapshot(9), ())
     interpreter.carry_out(
@@ -49,7 +49,7 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
             ((6, "old"),), Stop("copied", "file"), met_cluster=b"met", succession=NO_SUCCESSION,
         )
     )  # fmt: skip
-    assert machine.take() == [
+    assert io.take() == [
         ("disconnect", 6, "old"),
         ("store_cluster_id", b"met"),
         ("store_succession", NO_SUCCESSION),
@@ -62,21 +62,21 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
         ("end", "copied"),
     ]
     interpreter.synced(1)
-    assert machine.take() == [("send", TWO)]
+    assert io.take() == [("send", TWO)]
 
 
 def test_messages_wait_for_the_sync_of_their_save() -> None:
-    machine = Recorder()
-    interpreter = Interpreter(machine)
+    io = Recorder()
+    interpreter = Interpreter(io)
     for number, message in ((1, ONE), (2, TWO), (4, THREE)):
         interpreter.carry_out(NodeEffects(after_sync=(message,), after=number))
-    assert machine.take() == []
+    assert io.take() == []
     interpreter.synced(2)
-    assert machine.take() == [("send", ONE), ("send", TWO)]
+    assert io.take() == [("send", ONE), ("send", TWO)]
     interpreter.synced(3)
-    assert machine.take() == []
+    assert io.take() == []
     interpreter.synced(4)
-    assert machine.take() == [("send", THREE)]
+    assert io.take() == [("send", THREE)]
 
 
 def test_the_file_of_an_own_snapshot_is_there_until_it_is_on_disk() -> None:

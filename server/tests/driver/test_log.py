@@ -15,8 +15,8 @@ from ticketing_server.driver.event_log import log_dispatcher_event
 from ticketing_server.driver.logger import (
     BURST_LINES,
     LINES_PER_S,
-    Logger,
     LineWriter,
+    Logger,
     escape,
     readable,
     unescape,
