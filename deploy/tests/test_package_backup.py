@@ -97,11 +97,8 @@ def test_backups_from_the_future_are_neither_counted_nor_removed(backups: Backup
 
 
 @pytest.mark.slow
-def test_a_node_without_a_leader_pushes_out_no_backup(
-    backups: Backups, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [str(backups.daemon)]))
-    with Cluster(tmp_path, restart_grace="1ms", **ADMIN) as cluster:
+def test_a_node_without_a_leader_pushes_out_no_backup(backups: Backups, tmp_path: Path) -> None:
+    with Cluster([str(backups.daemon)], tmp_path, restart_grace="1ms", **ADMIN) as cluster:
         cluster.start()
         wait_until_ready(node := cluster.nodes[2])
         (backups.address,) = node.values("admin-listen")

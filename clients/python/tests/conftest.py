@@ -7,12 +7,13 @@ import shutil
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from ticketing._host import log
 from ticketing_server.driver.environment import clean_environment
-from ticketing_server.testing import ServerProcess, ServerThread
+from ticketing_server.testing import ClusterProcesses, ServerThread
 
 from tools.builds.ticketingd_build import ticketingd_path
 
@@ -52,12 +53,15 @@ def server() -> Iterator[ServerThread]:
 
 
 @pytest.fixture(params=["ticketing-server", "ticketingd"])
-def _each_program(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run a test of server processes once with each server."""
-    if request.param == "ticketingd":
-        if shutil.which("cargo") is None:
-            pytest.skip("cargo is missing: https://rustup.rs")
-        monkeypatch.setattr(ServerProcess, "command", staticmethod(lambda: [ticketingd_path()]))
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ClusterProcesses]:
+    """A cluster that isn't started yet. A test runs once with each server."""
+    with closing(ClusterProcesses(tmp_path)) as made:
+        if request.param == "ticketingd":
+            if shutil.which("cargo") is None:
+                pytest.skip("cargo is missing: https://rustup.rs")
+            for node in made.nodes:
+                node.program = [ticketingd_path()]
+        yield made
 
 
 def assert_empty(server: ServerThread) -> None:

@@ -29,7 +29,6 @@ from ticketing_server.testing import (
     ClusterProcesses,
     ServerThread,
     make_certificates,
-    running_cluster,
 )
 
 SECRET = "the secret of these tests"
@@ -288,52 +287,48 @@ def test_a_signal_ends_it_and_leaves_nothing(server: ServerThread, silent: str) 
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_each_program")
-def test_a_cluster(server: ServerThread, check: Check) -> None:
-    with running_cluster() as cluster:
-        leader = cluster.leader(unanimous=True)
-        first, second = (slot for slot in range(3) if slot != leader)
-        code, found = check(cluster.url)
-        assert code == 0
-        assert sorted(column(found, "role")) == ["follower", "follower", "leader"]
-        assert len(set(column(found, "fingerprint"))) == 1
+def test_a_cluster(cluster: ClusterProcesses, server: ServerThread, check: Check) -> None:
+    cluster.start()
+    leader = cluster.leader(unanimous=True)
+    first, second = (slot for slot in range(3) if slot != leader)
+    code, found = check(cluster.url)
+    assert code == 0
+    assert sorted(column(found, "role")) == ["follower", "follower", "leader"]
+    assert len(set(column(found, "fingerprint"))) == 1
 
-        follower = cluster.addresses[first]
-        code, found = check(f"ticketing://{follower}")
-        assert (code, column(found, "named_by")) == (0, [None, follower])
-        assert column(found, "grant") == [None, "released"]
+    follower = cluster.addresses[first]
+    code, found = check(f"ticketing://{follower}")
+    assert (code, column(found, "named_by")) == (0, [None, follower])
+    assert column(found, "grant") == [None, "released"]
 
-        (problem,) = check(f"{server.url},{follower}")[1]["problems"]
-        assert "separate services: they granted the same key at once" in problem
+    (problem,) = check(f"{server.url},{follower}")[1]["problems"]
+    assert "separate services: they granted the same key at once" in problem
 
-        cluster.pause(second)
-        code, found = check(cluster.url)
-        assert (code, column(found, "ok")) == (69, [slot != second for slot in range(3)])
+    cluster.pause(second)
+    code, found = check(cluster.url)
+    assert (code, column(found, "ok")) == (69, [slot != second for slot in range(3)])
 
-        cluster.pause(leader)
-        alone = f"ticketing://{follower}"
-        wait_until(lambda: "no known leader" in str(check(alone)[1]["problems"]))
-        (_, problem) = check(f"{server.url},{follower}")[1]["problems"]
-        assert "separate services: their fingerprints differ" in problem
+    cluster.pause(leader)
+    alone = f"ticketing://{follower}"
+    wait_until(lambda: "no known leader" in str(check(alone)[1]["problems"]))
+    (_, problem) = check(f"{server.url},{follower}")[1]["problems"]
+    assert "separate services: their fingerprints differ" in problem
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_each_program")
 def test_a_leader_whose_advertised_address_is_unreachable(
-    tmp_path: Path, check: Check, refusing: str
+    cluster: ClusterProcesses, check: Check, refusing: str
 ) -> None:
-    cluster = ClusterProcesses(tmp_path, advertise=refusing)
-    try:
-        cluster.start()
-        leader = cluster.leader(unanimous=True)
-        code, found = check(cluster.url)
-        assert code == 69
-        (problem,) = found["problems"]
-        assert problem.startswith(f"{refusing} (named as the leader by ")
-        assert "--advertise" in problem
+    for node in cluster.nodes:
+        node.arguments = [f"--advertise={refusing}"]
+    cluster.start()
+    leader = cluster.leader(unanimous=True)
+    code, found = check(cluster.url)
+    assert code == 69
+    (problem,) = found["problems"]
+    assert problem.startswith(f"{refusing} (named as the leader by ")
+    assert "--advertise" in problem
 
-        code, found = check(f"ticketing://{cluster.addresses[leader]}")
-        assert code == 0  # No follower sends this client there.
-        assert "--advertise" in found["warnings"][0]
-    finally:
-        cluster.close()
+    code, found = check(f"ticketing://{cluster.addresses[leader]}")
+    assert code == 0  # No follower sends this client there.
+    assert "--advertise" in found["warnings"][0]

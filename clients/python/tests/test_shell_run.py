@@ -18,10 +18,10 @@ import ticketing.sync
 from conftest import LONG, assert_empty
 from shell import COMMAND, Run, environment, finish, is_group_alive, running, take, wait_until
 from ticketing_server.testing import (
+    ClusterProcesses,
     ServerProcess,
     ServerThread,
     make_certificates,
-    running_cluster,
 )
 
 SLEEP = "sleep 600"
@@ -361,9 +361,9 @@ def test_a_server_that_comes_back_in_time_is_not_noticed(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("_each_program")
-def test_kill_9_of_the_leader() -> None:
-    with running_cluster() as cluster, running(cluster.url, "k", script=DEAF) as run:
+def test_kill_9_of_the_leader(cluster: ClusterProcesses) -> None:
+    cluster.start()
+    with running(cluster.url, "k", script=DEAF) as run:
         cluster.kill(cluster.leader())
         cluster.leader()
         assert finish(cluster.url, "run", "k", "--no-wait", "--", "true").returncode == 75

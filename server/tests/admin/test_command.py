@@ -20,7 +20,7 @@ from ticketing_server.testing import ServerThread
 from ticketing_server.web.site import Request
 
 from tests.patience import WAIT_S
-from tests.programs.admin_tool import at, from_json, output, refusal
+from tests.programs.admin_tool import PYTHON_TOOL, at
 
 
 def test_a_bug_is_a_line_too(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -31,7 +31,7 @@ def test_a_bug_is_a_line_too(monkeypatch: pytest.MonkeyPatch) -> None:
     assert re.fullmatch(
         r"this is a bug, please report it: ZeroDivisionError: oh \(test_command.py:\d+,"
         r" version \S+\)",
-        refusal(1, "status"),
+        PYTHON_TOOL.refusal(1, "status"),
     )
 
 
@@ -76,7 +76,7 @@ def test_a_backup_contains_the_index_that_is_reported(
 
         client.acquire("key").release()
         monkeypatch.setattr(NodeDriver, "snapshot_now", overtaken)
-        reported = from_json("snapshot", str(backup), *at(server))["state"]
+        reported = PYTHON_TOOL.from_json("snapshot", str(backup), *at(server))["state"]
     meta, _ = snapshot_file.decode(backup.read_bytes())
     assert reported["index"] <= meta.index
 
@@ -86,7 +86,7 @@ def test_a_server_that_is_not_ready_says_why() -> None:
         assert "\nticketing_ready 1.0" in server.get("/metrics")
         server.call(lambda service: setattr(service.state, "draining", True))
         assert "\nticketing_ready 0.0" in server.get("/metrics")
-        assert re.search(r"\nnot ready +draining\n", output("status", *at(server)))
+        assert re.search(r"\nnot ready +draining\n", PYTHON_TOOL.output("status", *at(server)))
 
 
 def test_beyond_loopback_actions_need_tls() -> None:

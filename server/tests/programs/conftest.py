@@ -8,11 +8,19 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from ticketing_server.testing import ServerProcess
+from ticketing_server import testing
 
-from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, using
-from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME, starts_none
+from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
+from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
 from tests.programs.servers import PYTHON, ticketingd
+
+_ALWAYS_PYTHON = (
+    testing,
+    testing.ServerProcess,
+    testing.ServerThread,
+    testing.ClusterProcesses,
+    testing.running_cluster,
+)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -21,35 +29,32 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    for name, value in vars(metafunc.module).items():
+        if any(value is launcher for launcher in _ALWAYS_PYTHON):
+            pytest.fail(f"`{name}` starts the Python server whatever `program` is; use servers.py")
     find = metafunc.definition.get_closest_marker
     marks = {PYTHON_NAME: [pytest.mark.slow] if find("slow_in_python") else [], TICKETINGD_NAME: []}
     names = only.args[:1] if (only := find("only")) else marks
-    programs = [pytest.param(name, REFERENCE_TOOL, marks=marks[name], id=name) for name in names]
-    has_both_tools = (tools := find("admin_tools")) and tools.args[0]
-    if has_both_tools and (TICKETINGD_NAME in names or only == starts_none.mark):
-        programs.append(pytest.param(TICKETINGD_NAME, DAEMON_TOOL, id="ticketingd+admin"))
-    metafunc.parametrize(("program", "admin_tool"), programs, indirect=True, scope="module")
+    programs = [pytest.param(name, marks=marks[name]) for name in names]
+    metafunc.parametrize("program", programs, indirect=True, scope="module")
 
 
 @pytest.fixture(scope="module", autouse=True)
 def program(request: pytest.FixtureRequest) -> Iterator[list[str]]:
-    """The command of the program under test, which every server runs unless it is given another.
+    """The command of the program under test.
 
     ticketingd is built first, unless the variable TICKETINGD names a build to use.
     """
-    command = PYTHON if request.param == PYTHON_NAME else ticketingd()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ServerProcess, "command", staticmethod(lambda: [*command]))
         for name in [name for name in os.environ if name.startswith("TICKETING_")]:
             patch.delenv(name)
-        yield command
+        yield PYTHON if request.param == PYTHON_NAME else ticketingd()
 
 
-@pytest.fixture(scope="module", autouse=True)
-def admin_tool(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Chooses the tool that runs the admin commands."""
-    with using(request.param):
-        yield
+@pytest.fixture
+def tool(program: list[str]) -> Tool:
+    """The admin tool that comes with the program under test."""
+    return PYTHON_TOOL if program == PYTHON else RUST_TOOL
 
 
 @pytest.fixture

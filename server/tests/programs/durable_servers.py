@@ -27,9 +27,9 @@ LONG_QUEUE = 10_100
 KEEPS_WAITERS = {"reattach_grace": "1h"}
 
 
-def durable(path: Path, program: list[str] | None = None, **settings: str) -> Server:
+def durable(program: list[str], path: Path, **settings: str) -> Server:
     """Return a server that isn't started yet."""
-    return Server(program=program, data_dir=str(path), **settings)
+    return Server(program, data_dir=str(path), **settings)
 
 
 def write_snapshot(

@@ -87,7 +87,9 @@ class Connection:
 class Beside:
     """A node that isn't started yet. In slot 0 it dials the peer, and in slot 2 it is dialled."""
 
-    def __init__(self, stack: ExitStack, folder: Path, slot: int, host: str = "127.0.0.1") -> None:
+    def __init__(
+        self, program: list[str], stack: ExitStack, folder: Path, slot: int, host: str = "127.0.0.1"
+    ) -> None:
         self._stack, self.slot = stack, slot
         ports = free_ports(6)
         self.address, self.client_address = (
@@ -103,7 +105,7 @@ class Beside:
         self.exit_code = 0
         """What the test expects in the end."""
         self.node = Server(
-            env={CLUSTER_SECRET_ENV: CLUSTER_SECRET}, cluster=self.members, slot=str(slot),
+            program, env={CLUSTER_SECRET_ENV: CLUSTER_SECRET}, cluster=self.members, slot=str(slot),
             data_dir=str(self.data),
         )  # fmt: skip
         stack.enter_context(closing(self.node))

@@ -25,7 +25,7 @@ def at_once(sender: int, receiver: int, frame: frames.Frame) -> list[tuple[float
 
 
 class LinkedCluster(Cluster):
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, program: list[str], folder: Path) -> None:
         self.carry: Carry = at_once
         self.hides_hang_ups_of: int | None = None
         """The slot whose peers don't learn that it has closed a connection."""
@@ -35,7 +35,7 @@ class LinkedCluster(Cluster):
         self._thread = threading.Thread(target=asyncio.run, args=(self._relay(),), daemon=True)
         self._thread.start()
         assert self._listens.wait(WAIT_S)
-        super().__init__(folder)
+        super().__init__(program, folder)
 
     def __exit__(self, *error: object) -> None:
         try:

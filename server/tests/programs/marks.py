@@ -18,10 +18,4 @@ def only_ticketingd(why: str) -> pytest.MarkDecorator:
 starts_both = only_ticketingd("It starts the Python server beside the program.")
 starts_none = only_python("It starts no server.")
 
-both_tools = pytest.mark.admin_tools(True)
-"""The test also runs with `ticketingd admin` in place of `ticketing-admin`, against ticketingd."""
 compares_tools = only_ticketingd("It chooses the admin tool itself.")
-
-
-def only_reference_tool(why: str) -> pytest.MarkDecorator:
-    return pytest.mark.admin_tools(False, why)

@@ -31,8 +31,8 @@ class Relayed:
     """Three running nodes. The last one follows, and has `own` settings instead of `others`."""
 
     def __init__(
-        self, stack: ExitStack, folder: Path, tls: Sequence[str] = (), own: dict | None = None,
-        others: dict | None = None, secret: str = SECRET, **settings,
+        self, program: list[str], stack: ExitStack, folder: Path, tls: Sequence[str] = (),
+        own: dict | None = None, others: dict | None = None, secret: str = SECRET, **settings,
     ) -> None:  # fmt: skip
         """`tls` lists the ports that have TLS: `clients`, `peers`, or both."""
         self._stack, self.secret, self.tls = stack, secret, None
@@ -45,7 +45,7 @@ class Relayed:
             settings |= {"peer_tls_key": str(files.server_key)}
         given = "" if "secret_file" in settings else secret
         settings = CONSOLE | {"keepalive": "1h"} | settings
-        self.cluster = cluster = stack.enter_context(Cluster(folder, 3, given, **settings))
+        self.cluster = cluster = stack.enter_context(Cluster(program, folder, 3, given, **settings))
         for slot in range(3):
             cluster.nodes[slot].close()
             cluster.nodes[slot] = cluster.node(slot, **(own if slot == 2 else others) or {})

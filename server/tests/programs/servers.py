@@ -1,4 +1,4 @@
-"""Starts the program under test alone or as a cluster, and looks at it as an operator would."""
+"""Starts a server program alone or as a cluster, and looks at it as an operator would."""
 
 from __future__ import annotations
 
@@ -45,15 +45,15 @@ def released_server(commit: str) -> list[str]:
     return ["env", f"PYTHONPATH={source}", *PYTHON, "--engine=python"]
 
 
-def program_name() -> str:
-    return PYTHON_NAME if ServerProcess.command() == PYTHON else TICKETINGD_NAME
+def program_name(program: list[str]) -> str:
+    return PYTHON_NAME if program == PYTHON else TICKETINGD_NAME
 
 
 def run(
-    *words: str, program: list[str] | None = None, cwd: Path | None = None, **variables: str
+    program: list[str], *words: str, cwd: Path | None = None, **variables: str
 ) -> subprocess.CompletedProcess[str]:
-    """Run the program to its end."""
-    command, env = [*(program or ServerProcess.command()), *words], clean_environment() | variables
+    """Run a program to its end."""
+    command, env = [*program, *words], clean_environment() | variables
     return subprocess.run(command, env=env, cwd=cwd, capture_output=True, text=True, timeout=WAIT_S)
 
 
@@ -61,11 +61,14 @@ class Server(ServerProcess):
     """A process whose log outlasts it. It fails the test if it ends with a bug unnoticed."""
 
     def __init__(
-        self, secret: str = "", env: dict[str, str] | None = None, program: list[str] | None = None,
-        **settings: str
-    ) -> None:  # fmt: skip
+        self,
+        program: list[str],
+        secret: str = "",
+        env: dict[str, str] | None = None,
+        **settings: str,
+    ) -> None:
         super().__init__(secret, env, **settings)
-        self.program = program or self.program
+        self.program = [*program]
         self._env.setdefault("NOTIFY_SOCKET", f"{self._folder.name}/notify")
         self.is_running = False
         """Whether the test has started the process, and hasn't seen it end."""
@@ -164,6 +167,12 @@ class Cluster(ClusterProcesses):
 
     nodes: list[Server]
 
+    def __init__(
+        self, program: list[str], folder: Path, size: int = 3, secret: str = "", **settings: str
+    ) -> None:
+        self._program = program
+        super().__init__(folder, size, secret, **settings)
+
     def __enter__(self) -> Self:
         return self
 
@@ -183,12 +192,12 @@ class Cluster(ClusterProcesses):
     def path(self, slot: int) -> str:
         return str(self._folder / str(slot))
 
-    def node(self, slot: int, **settings: str) -> Server:
+    def node(self, slot: int, program: list[str] | None = None, **settings: str) -> Server:
         """Return a new process for a slot, which isn't started yet."""
         place = {"cluster": self.members, "slot": str(slot), "data_dir": self.path(slot)}
         settings = {"listen": self.addresses[slot], **place, **self._settings, **settings}
         env = {} if "cluster_secret_file" in settings else {CLUSTER_SECRET_ENV: CLUSTER_SECRET}
-        return Server(self.secret, env, **settings)
+        return Server(program or self._program, self.secret, env, **settings)
 
     def _node(self, slot: int) -> Server:
         return self.node(slot)
@@ -230,7 +239,10 @@ class Cluster(ClusterProcesses):
 
 
 @contextmanager
-def running_cluster(secret: str = "", **settings: str) -> Iterator[Cluster]:
-    with TemporaryDirectory() as folder, Cluster(Path(folder), 3, secret, **settings) as cluster:
+def running_cluster(program: list[str], secret: str = "", **settings: str) -> Iterator[Cluster]:
+    with (
+        TemporaryDirectory() as folder,
+        Cluster(program, Path(folder), 3, secret, **settings) as cluster,
+    ):
         cluster.start()
         yield cluster

@@ -84,4 +84,4 @@ def check(program: list[str], path: Path, like: State) -> subprocess.CompletedPr
     settings = {"data-dir": path, "http-listen": "off", **like.settings()}
     settings |= {} if like.slots > 1 else {"listen": "127.0.0.1:0"}
     words = (f"--{name}={value}" for name, value in settings.items())
-    return run("--check", *words, program=program, **(NODE_SECRET if like.slots > 1 else {}))
+    return run(program, "--check", *words, **(NODE_SECRET if like.slots > 1 else {}))

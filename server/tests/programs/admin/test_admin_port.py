@@ -23,7 +23,7 @@ from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import Certificates, make_certificates
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import at, from_json, output, refusal
+from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import ADMIN, Server, run
 
@@ -39,8 +39,8 @@ Start = Callable[..., Server]
 
 
 @pytest.fixture
-def start(stack: ExitStack) -> Start:
-    return lambda **settings: stack.enter_context(Server(**ADMIN | settings))
+def start(program: list[str], stack: ExitStack) -> Start:
+    return lambda **settings: stack.enter_context(Server(program, **ADMIN | settings))
 
 
 def request(name: str, *headers: str, method: str = "POST") -> bytes:
@@ -89,7 +89,7 @@ def test_no_request_that_a_web_page_can_send_drains_the_server(start: Start) -> 
     log = server.log
     assert log.count("admin_denied call=/ticketing.admin.v1.Admin/Drain peer=127.0.0.1:") == 13
     assert "admin_call" not in log
-    assert not from_json("status", *at(server))["draining"]
+    assert not PYTHON_TOOL.from_json("status", *at(server))["draining"]
     assert exchange(server, request("Drain", PROTO))[0] == 200
     assert server.wait() == 0
 
@@ -148,7 +148,7 @@ def test_only_the_servers_user_can_open_the_socket(
         connection.connect(str(path))
         connection.sendall(request("Status", PROTO, "Host: any.name"))
         assert connection.recv(12) == b"HTTP/1.1 200"
-    output("drain", *at(server))
+    PYTHON_TOOL.output("drain", *at(server))
     assert server.wait() == 0
     assert not path.exists()
 
@@ -187,7 +187,7 @@ def test_certificates_name_the_caller_and_are_reloaded(start: Start, tmp_path: P
     server.send_signal(signal.SIGHUP)
     server.logs("reload_failed what=admin: --admin-tls-key")
     assert 'reload_failing{file="admin-tls"} 1' in server.get("/metrics")
-    output("status", *words(old))
+    PYTHON_TOOL.output("status", *words(old))
 
     shutil.copytree(tmp_path / "new", live, dirs_exist_ok=True)
     server.send_signal(signal.SIGHUP)
@@ -196,9 +196,9 @@ def test_certificates_name_the_caller_and_are_reloaded(start: Start, tmp_path: P
         "server"
     }
     stale = words(Certificates(new.ca, new.ca, new.ca, old.client_cert, old.client_key))
-    assert refusal(NO_ANSWER, "drain", *stale).startswith("no TLS connection")
+    assert PYTHON_TOOL.refusal(NO_ANSWER, "drain", *stale).startswith("no TLS connection")
     server.logs("tls_failed")
-    output("drain", *words(new))
+    PYTHON_TOOL.output("drain", *words(new))
     assert server.wait() == 0
     assert re.search(r"admin_call call=drain caller=\S.*@127.0.0.1:", server.log)
 
@@ -223,12 +223,12 @@ def test_secrets_are_reloaded_but_never_shared_with_a_team(start: Start, tmp_pat
     reload("admin", "short", "reload_failed what=admin: .*must have 16 to")
     reload("admin", f"ops {team}", "reload_failed what=admin: .*would also open administration")
     assert 'reload_failing{file="admin-secret-file"} 1' in server.get("/metrics")
-    output(*status, write("mine", SECRET))
-    assert "wrong secret" in refusal(REFUSED, *status, write("mine", team))
+    PYTHON_TOOL.output(*status, write("mine", SECRET))
+    assert "wrong secret" in PYTHON_TOOL.refusal(REFUSED, *status, write("mine", team))
     reload("admin", f"next {OTHER}", "reloaded what=admin names=next")
     assert 'reload_failing{file="admin-secret-file"} 0' in server.get("/metrics")
-    output(*status, write("mine", OTHER))
-    assert "wrong secret" in refusal(REFUSED, *status, write("mine", SECRET))
+    PYTHON_TOOL.output(*status, write("mine", OTHER))
+    assert "wrong secret" in PYTHON_TOOL.refusal(REFUSED, *status, write("mine", SECRET))
     reload("teams", f"billing {OTHER}", "reload_failed what=secrets: .*would also open admin")
 
 
@@ -269,11 +269,16 @@ def test_the_port_is_closed_by_default(start: Start, tmp_path: Path) -> None:
     ],
 )
 def test_settings(
-    tmp_path: Path, words: str, variables: dict[str, str], code: int, said: str
+    program: list[str], tmp_path: Path, words: str, variables: dict[str, str], code: int, said: str
 ) -> None:
     (tmp_path / "file").write_text("default billing/\n")
     done = run(
-        "--print-settings", "--listen=127.0.0.1:0", *words.split(), cwd=tmp_path, **variables
+        program,
+        "--print-settings",
+        "--listen=127.0.0.1:0",
+        *words.split(),
+        cwd=tmp_path,
+        **variables,
     )
     assert done.returncode == code
     assert said in done.stdout + done.stderr

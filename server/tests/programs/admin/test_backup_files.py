@@ -17,10 +17,8 @@ from ticketing_server.admin.cli.errors import DIRECTORY, DISK, NO_ANSWER, USAGE
 from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP
 from tests.programs.admin.test_transports import STATE, STATUS, response, scripted
-from tests.programs.admin_tool import command, output, refusal
-from tests.programs.marks import both_tools, starts_none
+from tests.programs.admin_tool import Tool
 
-pytestmark = [both_tools, starts_none]
 WHOLE = Path(BACKUP).read_bytes()
 DAMAGED = WHOLE[:99] + bytes([WHOLE[99] ^ 1]) + WHOLE[100:]
 
@@ -34,14 +32,16 @@ def sending(data: bytes) -> bytes:
     return response(200, "connect+proto", stream(data))
 
 
-def run(*words: str, **streams: Any) -> subprocess.CompletedProcess[bytes]:
+def run(tool: Tool, *words: str, **streams: Any) -> subprocess.CompletedProcess[bytes]:
     streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | streams
-    return subprocess.run([*command(), *words], timeout=WAIT_S, **streams)
+    return subprocess.run([*tool.command(), *words], timeout=WAIT_S, **streams)
 
 
-def to_output(data: bytes, *words: str, **streams: Any) -> subprocess.CompletedProcess[bytes]:
+def to_output(
+    tool: Tool, data: bytes, *words: str, **streams: Any
+) -> subprocess.CompletedProcess[bytes]:
     with scripted(STATUS, sending(data)) as (where, _):
-        return run("snapshot", "-", "--address", where, *words, **streams)
+        return run(tool, "snapshot", "-", "--address", where, *words, **streams)
 
 
 @pytest.fixture
@@ -57,13 +57,15 @@ def terminal() -> Iterator[int]:
     [(DAMAGED, "checksum"), (WHOLE[:-1], "bytes arrived")],
     ids=["damaged", "short"],
 )
-def test_a_bad_backup_is_not_written(data: bytes, cause: str, tmp_path: Path) -> None:
+def test_a_bad_backup_is_not_written(tool: Tool, data: bytes, cause: str, tmp_path: Path) -> None:
     with scripted(STATUS, sending(data)) as (where, _):
-        assert cause in refusal(NO_ANSWER, "snapshot", str(tmp_path / "file"), "--address", where)
+        assert cause in tool.refusal(
+            NO_ANSWER, "snapshot", str(tmp_path / "file"), "--address", where
+        )
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_file_that_appears_meanwhile_is_kept(tmp_path: Path) -> None:
+def test_a_file_that_appears_meanwhile_is_kept(tool: Tool, tmp_path: Path) -> None:
     path = tmp_path / "file"
 
     def late() -> bytes:
@@ -71,52 +73,54 @@ def test_a_file_that_appears_meanwhile_is_kept(tmp_path: Path) -> None:
         return sending(WHOLE)
 
     with scripted(STATUS, late) as (where, _):
-        assert "already exists" in refusal(DISK, "snapshot", str(path), "--address", where)
+        assert "already exists" in tool.refusal(DISK, "snapshot", str(path), "--address", where)
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"file": "precious"}
 
 
 def test_a_file_called_dash_and_a_proxy_that_sends_chunks(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tool: Tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     head = b"HTTP/1.1 200 OK\r\nContent-Type: application/connect+proto\r\n"
     chunks = [b"%x\r\n%b\r\n" % (len(it), it) for it in (stream(WHOLE)[:3], stream(WHOLE)[3:], b"")]
     answer = b"".join([head, b"Transfer-Encoding: chunked\r\n\r\n", *chunks])
     with scripted(STATUS, answer) as (where, _):
-        output("snapshot", "./-", "--address", where)
+        tool.output("snapshot", "./-", "--address", where)
     assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == {"-": WHOLE}
-    assert output("restore", "--snapshot", "./-", "--data-dir", "new/data").startswith("restored")
+    assert tool.output("restore", "--snapshot", "./-", "--data-dir", "new/data").startswith(
+        "restored"
+    )
 
 
 @pytest.mark.slow
-def test_standard_output_gets_a_whole_backup_or_nothing(terminal: int) -> None:
-    done = to_output(WHOLE, "--json")
+def test_standard_output_gets_a_whole_backup_or_nothing(tool: Tool, terminal: int) -> None:
+    done = to_output(tool, WHOLE, "--json")
     assert (done.returncode, done.stdout) == (0, WHOLE)
     assert json.loads(done.stderr)["size"] == len(WHOLE)
-    done = to_output(DAMAGED)
+    done = to_output(tool, DAMAGED)
     assert (done.returncode, done.stdout) == (NO_ANSWER, b"")
 
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as unread, open("/dev/full", "wb") as full:
         for sink in (unread, full):
-            done = to_output(WHOLE, stdout=sink)
+            done = to_output(tool, WHOLE, stdout=sink)
             assert (done.returncode, done.stderr.count(b"\n")) == (DISK, 1)
             assert b"the backup is incomplete" in done.stderr
     with scripted() as (where, _):
-        done = run("snapshot", "-", "--address", where, stdout=terminal)
+        done = run(tool, "snapshot", "-", "--address", where, stdout=terminal)
     assert (done.returncode, b"is a terminal" in done.stderr) == (USAGE, True)
 
 
 @pytest.mark.slow
-def test_a_restore_reads_standard_input(terminal: int, tmp_path: Path) -> None:
+def test_a_restore_reads_standard_input(tool: Tool, terminal: int, tmp_path: Path) -> None:
     words = ("restore", "--snapshot", "-", "--data-dir", str(tmp_path / "data"))
     for streams, code, cause in (
         ({"stdin": terminal}, USAGE, b"is a terminal"),
         ({"input": b""}, DIRECTORY, b"(got standard input: it is empty)"),
         ({"input": WHOLE[:-1]}, DIRECTORY, b"checksum"),
     ):
-        done = run(*words, **streams)
+        done = run(tool, *words, **streams)
         assert (done.returncode, cause in done.stderr) == (code, True)
     assert list(tmp_path.iterdir()) == []
-    assert run(*words, input=WHOLE).stdout.startswith(b"restored: ")
+    assert run(tool, *words, input=WHOLE).stdout.startswith(b"restored: ")

@@ -14,57 +14,50 @@ from ticketing_server.admin.cli.errors import DIRECTORY, USAGE
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import (
-    REFERENCE_TOOL,
-    at,
-    command,
-    from_json,
-    output,
-    refusal,
-    tool_name,
-)
-from tests.programs.marks import both_tools
+from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
 from tests.programs.refusals import strace
 from tests.programs.servers import Server, ticketingd
 
-pytestmark = both_tools
 
-
-def how_to_start(rest: str) -> str:
+def how_to_start(tool: Tool, rest: str) -> str:
     service = "if the node runs as a service, start that instead\n"
-    if tool_name() == REFERENCE_TOOL:
+    if tool is PYTHON_TOOL:
         return f"start it: ticketing-server {rest}\nticketingd takes the same flags; {service}"
     return f"start it: {ticketingd()[0]} {rest}\n{service}"
 
 
 @pytest.mark.slow
-def test_a_file_left_by_a_killed_backup_does_not_block_the_next(tmp_path: Path) -> None:
+def test_a_file_left_by_a_killed_backup_does_not_block_the_next(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     backup = tmp_path / "backup"
-    first = Server(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "data"))
+    first = Server(program, admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "data"))
     with first as server, ticketing.sync.connect(server.url) as client:
         client.acquire("key").release()
         words = ("snapshot", str(backup), *at(server))
-        subprocess.run([*strace("fsync", "signal=KILL"), *command(), *words], timeout=WAIT_S)
+        subprocess.run([*strace("fsync", "signal=KILL"), *tool.command(), *words], timeout=WAIT_S)
         assert [path.suffix for path in tmp_path.glob("backup*")] == [".part"]
-        output(*words)
+        tool.output(*words)
     assert backup.exists()
 
 
 @pytest.mark.slow
-def test_a_backup_is_restored_with_new_ids_and_rising_tokens(tmp_path: Path) -> None:
+def test_a_backup_is_restored_with_new_ids_and_rising_tokens(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     backup, copy = tmp_path / "backup", str(tmp_path / "copy")
-    first = Server(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "first"))
+    first = Server(program, admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "first"))
     with first as server, ticketing.sync.connect(server.url, name="holder") as client:
         kept = client.acquire("kept", lease=600)
-        before = from_json("status", *at(server))
+        before = tool.from_json("status", *at(server))
         assert (before["state"]["mode"], before["state"]["role"]) == ("durable", "alone")
         assert before["members"] == []
-        text = output("snapshot", str(backup), *at(server))
+        text = tool.output("snapshot", str(backup), *at(server))
         assert backup.stat().st_mode & 0o777 == 0o600
         size = backup.stat().st_size
         assert text.endswith(f"\nwrote {size} bytes to {backup}\n")
         after_backup = client.acquire("not in the backup").token
-        released = from_json("force-release", "kept", str(kept.token), *at(server))["released"]
+        released = tool.from_json("force-release", "kept", str(kept.token), *at(server))["released"]
         assert released["token"] == str(kept.token)
         eventually(lambda: kept.is_lost, "the holder is told")
     meta, replica = snapshot_file.read(backup.read_bytes())
@@ -72,22 +65,22 @@ def test_a_backup_is_restored_with_new_ids_and_rising_tokens(tmp_path: Path) -> 
     assert meta.configuration.cluster_id.hex() == before["cluster_id"]
 
     words = ("restore", "--snapshot", str(backup), "--data-dir", copy)
-    text = output(*words, "--restart-grace", "3s")
+    text = tool.output(*words, "--restart-grace", "3s")
     assert re.fullmatch(
         rf"restored: 1 tickets and 0 waiters as of entry {meta.index} of term {meta.term}\n"
         r"the new cluster [0-9a-f]{32} has one member so far: node [0-9a-f]{16} in slot 0\n"
         r"its tokens are above \d+\n"
         r"it grants nothing for 3s after its start; old leases of up to 1d may still be running"
-        r" then\n" + re.escape(how_to_start(f"--data-dir {copy}")),
+        r" then\n" + re.escape(how_to_start(tool, f"--data-dir {copy}")),
         text,
     )
-    assert refusal(DIRECTORY, *words).endswith("; choose a new or empty directory")
-    with Server(admin_listen="127.0.0.1:0", data_dir=copy) as server:
-        status = from_json("status", *at(server))
+    assert tool.refusal(DIRECTORY, *words).endswith("; choose a new or empty directory")
+    with Server(program, admin_listen="127.0.0.1:0", data_dir=copy) as server:
+        status = tool.from_json("status", *at(server))
         assert status["node_id"] != before["node_id"]
         assert status["cluster_id"] != before["cluster_id"]
         assert status["tickets"] == 1
-        (ticket,) = from_json("tickets", *at(server))["tickets"]
+        (ticket,) = tool.from_json("tickets", *at(server))["tickets"]
         assert (ticket["token"], ticket["keys"]) == (str(kept.token), ["kept"])
         assert (ticket["connected"], ticket["name"]) == (False, "")
         with ticketing.sync.connect(server.url) as client:
@@ -98,43 +91,48 @@ def test_a_backup_is_restored_with_new_ids_and_rising_tokens(tmp_path: Path) -> 
             assert granted.token > after_backup
 
 
-def test_without_a_choice_the_longest_lease_is_waited_out(tmp_path: Path) -> None:
+def test_without_a_choice_the_longest_lease_is_waited_out(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     backup = tmp_path / "backup"
     settings = {"data_dir": str(tmp_path / "first"), "max_lease": "2m"}
-    with Server(admin_listen="127.0.0.1:0", **settings) as server:
+    with Server(program, admin_listen="127.0.0.1:0", **settings) as server:
         status = ("status", *at(server))
-        eventually(lambda: from_json(*status)["state"]["index"], "it leads")
-        output("snapshot", str(backup), *at(server))
+        eventually(lambda: tool.from_json(*status)["state"]["index"], "it leads")
+        tool.output("snapshot", str(backup), *at(server))
         # Nothing has changed since the last snapshot, so the same file can be reused.
-        output("snapshot", str(tmp_path / "again"), *at(server))
+        tool.output("snapshot", str(tmp_path / "again"), *at(server))
         in_use = str(tmp_path / "first")
         words = ("restore", "--snapshot", str(backup), "--data-dir", in_use)
-        assert "is in use by another process" in refusal(DIRECTORY, *words)
+        assert "is in use by another process" in tool.refusal(DIRECTORY, *words)
     words = ("restore", "--snapshot", str(backup), "--data-dir", str(tmp_path / "copy"))
-    made = from_json(*words, "--slots", "3", "--slot", "1")
+    made = tool.from_json(*words, "--slots", "3", "--slot", "1")
     assert made["restart_grace_ms"] == 120_000
     assert (made["slot"], made["slots"], made["tickets"]) == (1, 3, 0)
-    text = output(*words[:-1], str(tmp_path / "other"), "--slots", "3")
+    text = tool.output(*words[:-1], str(tmp_path / "other"), "--slots", "3")
     assert text.endswith(
         "\nit grants nothing for 2m after its start, until all old leases have ended"
         + "\n"
         + how_to_start(
+            tool,
             f"--data-dir {tmp_path / 'other'} --slot 0 --cluster …"
             "\ndo this on one node only: start the other slots with empty directories, and they"
-            " will join it"
+            " will join it",
         )
     )
-    assert refusal(USAGE, *words, "--slot", "1") == (
+    assert tool.refusal(USAGE, *words, "--slot", "1") == (
         "--slot must be 0 to 0 in this cluster (got 1); to change its size, use --slots"
     )
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_what_root_restores_is_the_directory_s_owner_s(tmp_path: Path) -> None:
-    with Server(admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "a")) as server:
+def test_what_root_restores_is_the_directory_s_owner_s(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
+    with Server(program, admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "a")) as server:
         status = ("status", *at(server))
-        eventually(lambda: from_json(*status)["state"]["index"], "it leads")
-        output("snapshot", str(tmp_path / "backup"), *at(server))
+        eventually(lambda: tool.from_json(*status)["state"]["index"], "it leads")
+        tool.output("snapshot", str(tmp_path / "backup"), *at(server))
     theirs = tmp_path / "theirs"
     theirs.mkdir()
     os.chown(theirs, 12_345, 12_346)
@@ -142,21 +140,21 @@ def test_what_root_restores_is_the_directory_s_owner_s(tmp_path: Path) -> None:
     precious.touch()
     (theirs / "link").symlink_to(precious)
     backup = str(tmp_path / "backup")
-    output("restore", "--snapshot", backup, "--data-dir", str(theirs))
+    tool.output("restore", "--snapshot", backup, "--data-dir", str(theirs))
     made = [path for path in theirs.iterdir() if not path.is_symlink()]
     assert {(path.stat().st_uid, path.stat().st_gid) for path in made} == {(12_345, 12_346)}
     assert precious.stat().st_uid == 0
 
 
-def test_recover_is_for_clusters_that_were(tmp_path: Path) -> None:
+def test_recover_is_for_clusters_that_were(program: list[str], tool: Tool, tmp_path: Path) -> None:
     nowhere = str(tmp_path / "nowhere")
-    assert refusal(DIRECTORY, "recover", "--data-dir", nowhere) == (
+    assert tool.refusal(DIRECTORY, "recover", "--data-dir", nowhere) == (
         f"{nowhere!a} is not a data directory; --data-dir must belong to a stopped node"
     )
     assert not Path(nowhere).exists()
     alone = str(tmp_path / "alone")
-    with Server(data_dir=alone):
+    with Server(program, data_dir=alone):
         pass
-    assert refusal(DIRECTORY, "recover", "--data-dir", alone, "--yes") == (
+    assert tool.refusal(DIRECTORY, "recover", "--data-dir", alone, "--yes") == (
         f"{alone!a} belongs to a server without a cluster; just start it"
     )

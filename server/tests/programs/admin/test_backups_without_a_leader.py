@@ -13,20 +13,19 @@ from ticketing_server.admin.cli.errors import DONE, REFUSED
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
-from tests.programs.admin_tool import at, captured, command, from_json, give_lead, refusal
-from tests.programs.marks import both_tools
+from tests.programs.admin_tool import Tool, at, give_lead
 from tests.programs.servers import ADMIN, Cluster, status
 
-pytestmark = [both_tools, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
+def cluster(program: list[str], tool: Tool, tmp_path: Path) -> Iterator[Cluster]:
     """Slot 2 has a ticket in its log, and none in its snapshot, which is of the same term."""
-    with Cluster(tmp_path, **ADMIN) as made:
+    with Cluster(program, tmp_path, **ADMIN) as made:
         made.start()
         words = ("snapshot", str(tmp_path / "empty"), *at(made.nodes[2]))
-        eventually(lambda: captured(*words)[0] == DONE, "the node takes a snapshot")
+        eventually(lambda: tool.captured(*words)[0] == DONE, "the node takes a snapshot")
         eventually(lambda: any(tmp_path.glob("2/snapshot-*-????????")), "the snapshot is stored")
         with ticketing.sync.connect(made.url) as client:
             client.acquire("held", lease=3600, wait_timeout=WAIT_S).hand_over()
@@ -39,13 +38,13 @@ def tickets_in(backup: Path) -> int:
 
 
 def test_a_restarted_node_refuses_until_it_has_had_a_leader(
-    cluster: Cluster, tmp_path: Path
+    tool: Tool, cluster: Cluster, tmp_path: Path
 ) -> None:
     backup = tmp_path / "backup"
     for node in cluster.nodes:
         node.kill()
     cluster.launch(2)
-    said = refusal(REFUSED, "snapshot", str(backup), *at(cluster.nodes[2]))
+    said = tool.refusal(REFUSED, "snapshot", str(backup), *at(cluster.nodes[2]))
     assert "wait, or use another node" in said
     assert said.endswith("`recover` only if a majority of the nodes is lost for good")
     assert not list(tmp_path.glob("backup*"))
@@ -56,25 +55,27 @@ def test_a_restarted_node_refuses_until_it_has_had_a_leader(
     for name in ("first", "second"):
         cluster.launch(2)
         wait_until_ready(cluster.nodes[2])
-        assert captured("snapshot", str(tmp_path / name), *at(cluster.nodes[2]))[0] == DONE
+        assert tool.captured("snapshot", str(tmp_path / name), *at(cluster.nodes[2]))[0] == DONE
         assert tickets_in(tmp_path / name) == 1
 
 
-def test_a_node_that_has_lost_its_leader_warns(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_node_that_has_lost_its_leader_warns(
+    tool: Tool, cluster: Cluster, tmp_path: Path
+) -> None:
     where = at(cluster.nodes[2])
     cluster.kill(0)
     cluster.kill(1)
-    eventually(lambda: not from_json("status", *where)["state"]["leader"], "it has no leader")
-    code, _, warning = captured("snapshot", str(tmp_path / "backup"), *where)
+    eventually(lambda: not tool.from_json("status", *where)["state"]["leader"], "it has no leader")
+    code, _, warning = tool.captured("snapshot", str(tmp_path / "backup"), *where)
     assert (code, tickets_in(tmp_path / "backup")) == (DONE, 1)
     assert "warning: this node has no leader" in warning
 
-    code, out, err = captured("snapshot", str(tmp_path / "again"), "--json", *where)
+    code, out, err = tool.captured("snapshot", str(tmp_path / "again"), "--json", *where)
     assert (code, err) == (DONE, warning)
     assert json.loads(out)["warning"] in warning
 
     def report_of_a_pipe(*words: str) -> str:
-        piped = [*command(), "snapshot", "-", *where, *words]
+        piped = [*tool.command(), "snapshot", "-", *where, *words]
         done = subprocess.run(piped, capture_output=True, check=True, timeout=WAIT_S)
         return done.stderr.decode()
 

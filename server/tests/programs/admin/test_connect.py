@@ -23,7 +23,7 @@ from ticketing_server.testing import Certificates
 from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 from tests.programs.admin import test_online
-from tests.programs.admin_tool import at, from_json, output, refusal
+from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import ADMIN, PYTHON, Server, gauge
 
@@ -45,28 +45,30 @@ def test_both_servers_give_the_same_answers(
         ):
             held = [client.acquire("pool", limit=2) for _ in range(2)] + [client.acquire(odd)]
             waiter.acquire(b"pool", wait_ms=WAIT_MS_FOREVER)
-            eventually(lambda: from_json("waiters", *at(server))["waiters"], "it waits")
-            shown = from_json("status", *at(server))
-            said = [output(name, "--json", *there) for name in ("tickets", "waiters")]
-            said.append(output("waiters", "--key", "pool", "--json", *there))
-            said.append(output("waiters", "--key", "other", "--json", *there))
+            eventually(lambda: PYTHON_TOOL.from_json("waiters", *at(server))["waiters"], "it waits")
+            shown = PYTHON_TOOL.from_json("status", *at(server))
+            said = [PYTHON_TOOL.output(name, "--json", *there) for name in ("tickets", "waiters")]
+            said.append(PYTHON_TOOL.output("waiters", "--key", "pool", "--json", *there))
+            said.append(PYTHON_TOOL.output("waiters", "--key", "other", "--json", *there))
             for key, token in (("pool", 0), ("pool", 1), (odd.replace("\\", r"\x5c"), 1)):
-                said.append(refusal(REFUSED, "force-release", key, str(token), *there))
-            said.append(refusal(REFUSED, "force-release", r"\xff\x00", "1", *there))
-            said.append(output("force-release", "pool", str(held[1].token), "--json", *there))
+                said.append(PYTHON_TOOL.refusal(REFUSED, "force-release", key, str(token), *there))
+            said.append(PYTHON_TOOL.refusal(REFUSED, "force-release", r"\xff\x00", "1", *there))
+            said.append(
+                PYTHON_TOOL.output("force-release", "pool", str(held[1].token), "--json", *there)
+            )
         varying = r'"(\w+_(ms|us|id)|owner|client|name|peer|engine|index|commit_index|checksum'
         varying += r'|fingerprint)": ("[^"]+"|[\d.]+)|\d{16,}|127.0.0.1:\d+'
         return [re.sub(varying, r"\1", text) for text in (json.dumps(shown), *said)]
 
     settings = dict.fromkeys(mode, str(tmp_path / "reference"))
-    with Server(program=PYTHON, **ADMIN, **settings) as reference:
+    with Server(PYTHON, **ADMIN, **settings) as reference:
         assert answers(server) == answers(reference)
     assert "admin_denied" not in server.log
 
 
-def test_a_detached_waiter_is_listed_under_its_key() -> None:
+def test_a_detached_waiter_is_listed_under_its_key(program: list[str]) -> None:
     with (
-        Server(**ADMIN, reattach_grace="1m") as server,
+        Server(program, **ADMIN, reattach_grace="1m") as server,
         ticketing.sync.connect(server.url) as client,
         client.acquire_set(["a", "b"]),
     ):
@@ -75,14 +77,24 @@ def test_a_detached_waiter_is_listed_under_its_key() -> None:
                 waiter.acquire(key, wait_ms=WAIT_MS_FOREVER)
             waiter.ping()
         eventually(lambda: gauge(server, 'waiters{state="detached"}') == 2, "both are detached")
-        (listed,) = from_json("waiters", "--key", "b", *at(server))["waiters"]
+        (listed,) = PYTHON_TOOL.from_json("waiters", "--key", "b", *at(server))["waiters"]
         assert (listed["state"], listed["keys"], listed["peer"]) == ("detached", ["b"], "")
+
+
+def test_the_python_tool_explains_failed_connections(
+    program: list[str], certificates: Certificates, tmp_path: Path
+) -> None:
+    test_online.test_tls_with_and_without_a_certificate_of_its_own(
+        program, PYTHON_TOOL, certificates, tmp_path
+    )
+    with Server(program, **ADMIN) as server:
+        test_online.test_nobody_there_and_somebody_else(PYTHON_TOOL, server)
 
 
 def test_drain_is_a_graceful_shutdown(server: Server) -> None:
     with ticketing.sync.connect(server.url) as client:
         client.acquire("key").release()
-        output("drain", "--reason", "moving", *at(server))
+        PYTHON_TOOL.output("drain", "--reason", "moving", *at(server))
         assert server.wait() == 0
     events = r"admin_call call=drain caller=127.0.0.1:\d+ reason=moving\n.* draining\n.* stopped\n"
     assert re.search(events, server.log, re.DOTALL)
@@ -101,7 +113,10 @@ def fill(client: ticketing.sync.Client, key_bytes: int) -> list[Any]:
 
 @pytest.mark.parametrize("is_tls", [False, True])
 def test_large_answers_wait_for_their_turn_and_for_room_in_the_socket(
-    tmp_path_factory: pytest.TempPathFactory, certificates: Certificates, is_tls: bool
+    program: list[str],
+    tmp_path_factory: pytest.TempPathFactory,
+    certificates: Certificates,
+    is_tls: bool,
 ) -> None:
     def fetch(is_backup: bool) -> int:
         with calls.Calls(target) as admin:
@@ -120,7 +135,7 @@ def test_large_answers_wait_for_their_turn_and_for_room_in_the_socket(
         "admin_tls_cert": str(certificates.server_cert),
         "admin_tls_key": str(certificates.server_key),
     }
-    with Server(**settings) as server, ticketing.sync.connect(server.url) as client:
+    with Server(program, **settings) as server, ticketing.sync.connect(server.url) as client:
         held = fill(client, 1_500_000)
         address = parse_address(at(server)[1])
         target = Target(address, is_tls=is_tls, ca=certificates.ca, timeout_s=WAIT_S)
@@ -139,7 +154,7 @@ def test_connect_is_still_picked_after_grpc_has_failed(
     monkeypatch.setattr(calls, "discover", discover_late)
     monkeypatch.setattr(calls, "_HEAD_START_S", 0.0)
     monkeypatch.setattr(calls, "_GRACE_S", WAIT_S)
-    output("drain", *at(server))
+    PYTHON_TOOL.output("drain", *at(server))
     assert server.wait() == 0
     assert server.log.count("admin_call") == 1
 
@@ -147,27 +162,26 @@ def test_connect_is_still_picked_after_grpc_has_failed(
 def test_both_servers_start_on_a_restored_backup(program: list[str], tmp_path: Path) -> None:
     backup, copy = tmp_path / "backup", str(tmp_path / "copy")
     with (
-        Server(**ADMIN, data_dir=str(tmp_path / "first")) as server,
+        Server(program, **ADMIN, data_dir=str(tmp_path / "first")) as server,
         ticketing.sync.connect(server.url) as client,
     ):
         held = fill(client, 700_000)
-        output("snapshot", str(backup), *at(server))
+        PYTHON_TOOL.output("snapshot", str(backup), *at(server))
         server.logs("admin_call call=take_snapshot caller=127.0.0.1:")
         for ticket in held:
             ticket.release()
     assert backup.stat().st_size > 2 * 256 * 1024, "the backup takes several chunks"
     words = ("--snapshot", str(backup), "--data-dir", copy, "--restart-grace", "1h")
-    assert output("restore", *words).startswith(f"restored: {len(held)} tickets")
+    assert PYTHON_TOOL.output("restore", *words).startswith(f"restored: {len(held)} tickets")
     pauses = []
     for command in (program, PYTHON):
-        with closing(Server(admin_listen="127.0.0.1:0", data_dir=copy)) as restored:
-            restored.program = command
+        with closing(Server(command, admin_listen="127.0.0.1:0", data_dir=copy)) as restored:
             restored.start()
             with ticketing.sync.connect(restored.url) as client:
                 assert client.try_acquire("free") is None
-            listed = from_json("tickets", "--all", *at(restored))["tickets"]
+            listed = PYTHON_TOOL.from_json("tickets", "--all", *at(restored))["tickets"]
             assert [int(it["token"]) for it in listed] == [ticket.token for ticket in held]
-            pauses.append(from_json("status", *at(restored))["grants_paused"])
+            pauses.append(PYTHON_TOOL.from_json("status", *at(restored))["grants_paused"])
             assert 0 < pauses[-1].pop("left_ms") <= 3_600_000
             assert restored.terminate() == 0
     assert pauses[0] == pauses[1]

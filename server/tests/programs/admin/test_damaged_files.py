@@ -23,10 +23,8 @@ from ticketing_server.raft.messages import FOUND, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Sizes, Store
 
-from tests.programs.admin_tool import admin
-from tests.programs.marks import both_tools, starts_none
+from tests.programs.admin_tool import Tool
 
-pytestmark = [both_tools, starts_none]
 NODE = 7
 CLUSTER = Configuration(b"c" * 16, ((0, NODE), (1, 8), (2, 9)), 3)
 FOUNDING = Entry(1, 1, FOUND, 5, encode_founding(CLUSTER))
@@ -44,9 +42,9 @@ def backup(last_token: int = 1) -> bytes:
     return snapshot_file.encode(Snapshot(1, 1, 5, CLUSTER), replica.dump())
 
 
-def ends(capsys: Capture, *words: str) -> tuple[int, str]:
+def ends(tool: Tool, capsys: Capture, *words: str) -> tuple[int, str]:
     """Run a command, and return its exit code and its one-line error message, if any."""
-    code = admin(words)
+    code = tool.run(words)
     text = capsys.readouterr().err
     assert text.count("\n") == (code != DONE), text
     assert code in (DONE, DIRECTORY), text
@@ -66,7 +64,7 @@ def damage(content: bytearray, random: Random) -> None:
         content += random.randbytes(3)
 
 
-def test_damaged_backup_is_refused(tmp_path: Path, capsys: Capture) -> None:
+def test_damaged_backup_is_refused(tool: Tool, tmp_path: Path, capsys: Capture) -> None:
     """`restore` rejects a corrupt backup, even if its checksum matches its contents."""
     file, to = tmp_path / "backup", tmp_path / "to"
     words = ("restore", "--snapshot", str(file), "--data-dir", str(to), "--restart-grace", "1d")
@@ -82,7 +80,7 @@ def test_damaged_backup_is_refused(tmp_path: Path, capsys: Capture) -> None:
         if content == whole:
             continue
         file.write_bytes(content)
-        code, _ = ends(capsys, *words)
+        code, _ = ends(tool, capsys, *words)
         seen[fits, code] += 1
         if to.exists():
             shutil.rmtree(to)
@@ -90,7 +88,9 @@ def test_damaged_backup_is_refused(tmp_path: Path, capsys: Capture) -> None:
     assert seen[True, DIRECTORY] > 10
 
 
-def test_backup_without_tokens_to_give_is_refused(tmp_path: Path, capsys: Capture) -> None:
+def test_backup_without_tokens_to_give_is_refused(
+    tool: Tool, tmp_path: Path, capsys: Capture
+) -> None:
     """`restore` rejects a backup whose token counter is exhausted.
 
     Otherwise, the restored server would crash whenever it tried to grant a key.
@@ -100,7 +100,15 @@ def test_backup_without_tokens_to_give_is_refused(tmp_path: Path, capsys: Captur
         file.write_bytes(backup(last))
         to = str(tmp_path / str(wanted))
         code, text = ends(
-            capsys, "restore", "--snapshot", str(file), "--data-dir", to, "--restart-grace", "1d"
+            tool,
+            capsys,
+            "restore",
+            "--snapshot",
+            str(file),
+            "--data-dir",
+            to,
+            "--restart-grace",
+            "1d",
         )
         assert code == wanted
         assert code == DONE or f"its last token is {last}" in text
@@ -108,19 +116,19 @@ def test_backup_without_tokens_to_give_is_refused(tmp_path: Path, capsys: Captur
 
 @pytest.mark.parametrize("grace", ["1000000000d", "9223372037s"])
 def test_grace_that_no_clock_reaches_is_refused(
-    tmp_path: Path, capsys: Capture, grace: str
+    tool: Tool, tmp_path: Path, capsys: Capture, grace: str
 ) -> None:
     file = tmp_path / "backup"
     file.write_bytes(backup())
     to = str(tmp_path / "to")
     words = ("restore", "--snapshot", str(file), "--data-dir", to, "--restart-grace")
-    code, text = ends(capsys, *words, grace)
+    code, text = ends(tool, capsys, *words, grace)
     assert code == DIRECTORY
     assert "set a shorter --restart-grace" in text
-    assert ends(capsys, *words, "1d")[0] == DONE
+    assert ends(tool, capsys, *words, "1d")[0] == DONE
 
 
-def test_damaged_directory_is_not_recovered(tmp_path: Path, capsys: Capture) -> None:
+def test_damaged_directory_is_not_recovered(tool: Tool, tmp_path: Path, capsys: Capture) -> None:
     whole, damaged = tmp_path / "whole", tmp_path / "damaged"
     directory = RealDirectory(whole)
     store = Store.open(directory, numbers(), Sizes(32 * 1024, 64 * 1024)).store
@@ -138,8 +146,8 @@ def test_damaged_directory_is_not_recovered(tmp_path: Path, capsys: Capture) -> 
         content = bytearray(path.read_bytes())
         damage(content, random)
         path.write_bytes(content)
-        seen[ends(capsys, *words)[0]] += 1
+        seen[ends(tool, capsys, *words)[0]] += 1
         shutil.rmtree(damaged)
     assert seen[DIRECTORY] > 20
     shutil.copytree(whole, damaged)
-    assert ends(capsys, *words)[0] == DONE
+    assert ends(tool, capsys, *words)[0] == DONE

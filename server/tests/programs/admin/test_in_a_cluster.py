@@ -14,31 +14,29 @@ from ticketing_server.admin.cli.errors import REFUSED, USAGE
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import (
-    DAEMON_TOOL,
-    at,
-    from_json,
-    give_lead,
-    output,
-    refusal,
-    tool_name,
-)
-from tests.programs.marks import both_tools
+from tests.programs.admin_tool import PYTHON_TOOL, Tool, at, give_lead
 from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, status, ticketingd
 
-pytestmark = [both_tools, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(params=["alike", "mixed"])
-def cluster(
-    request: pytest.FixtureRequest, program: list[str], tmp_path: Path
-) -> Iterator[Cluster]:
+def is_mixed(request: pytest.FixtureRequest) -> bool:
+    return request.param == "mixed"
+
+
+@pytest.fixture
+def tool(tool: Tool, is_mixed: bool) -> Tool:
+    """`ticketingd admin` can't call Python nodes."""
+    return PYTHON_TOOL if is_mixed else tool
+
+
+@pytest.fixture
+def cluster(program: list[str], is_mixed: bool, tmp_path: Path) -> Iterator[Cluster]:
     """The program leads. In the mixed cluster, its followers run the other program."""
-    if request.param == "mixed" and tool_name() == DAEMON_TOOL:
-        pytest.skip("ticketingd admin can't call the Python nodes")
-    with Cluster(tmp_path / "cluster", **ADMIN) as made:
+    with Cluster(program, tmp_path / "cluster", **ADMIN) as made:
         (tmp_path / "cluster").mkdir()
-        for node in made.nodes[1:] if request.param == "mixed" else ():
+        for node in made.nodes[1:] if is_mixed else ():
             node.program = ticketingd() if program == PYTHON else PYTHON
         made.start()
         give_lead(made, 0)
@@ -68,10 +66,10 @@ def under_one_leader(test: Callable[..., None]) -> Callable[..., None]:
 
 
 @under_one_leader
-def test_every_node_says_who_leads(cluster: Cluster) -> None:
+def test_every_node_says_who_leads(tool: Tool, cluster: Cluster) -> None:
     leader = cluster.leader(unanimous=True)
     for slot, node in enumerate(cluster.nodes):
-        shown = from_json("status", *at(node))
+        shown = tool.from_json("status", *at(node))
         state = shown["state"]
         assert (state["mode"], state["slot"]) == ("cluster", slot)
         assert state["role"] == ("leader" if slot == leader else "follower")
@@ -84,7 +82,9 @@ def test_every_node_says_who_leads(cluster: Cluster) -> None:
 
 
 @under_one_leader
-def test_followers_show_what_is_applied_and_send_on_who_wants_more(cluster: Cluster) -> None:
+def test_followers_show_what_is_applied_and_send_on_who_wants_more(
+    tool: Tool, cluster: Cluster
+) -> None:
     leader = cluster.leader()
     follower = cluster.nodes[(leader + 1) % 3]
     with ticketing.sync.connect(cluster.url, name="holder") as client:
@@ -93,53 +93,57 @@ def test_followers_show_what_is_applied_and_send_on_who_wants_more(cluster: Clus
 
         def seen() -> list[dict[str, Any]]:
             words = ("tickets", "--key", "orders/42", *at(follower))
-            found: list[dict[str, Any]] = from_json(*words)["tickets"]
+            found: list[dict[str, Any]] = tool.from_json(*words)["tickets"]
             return found
 
         eventually(seen, "the follower applies it")
         assert (seen()[0]["token"], seen()[0]["name"]) == (token, "")
-        (shown,) = from_json("tickets", "--key", "orders/42", *at(cluster.nodes[leader]))["tickets"]
+        (shown,) = tool.from_json("tickets", "--key", "orders/42", *at(cluster.nodes[leader]))[
+            "tickets"
+        ]
         assert shown["name"].startswith("holder")
         words = ("force-release", "orders/42", token)
-        assert refusal(REFUSED, *words, *at(follower)) == (
+        assert tool.refusal(REFUSED, *words, *at(follower)) == (
             "only the leader can end tickets, and this node is a follower; set --address to the"
             f" node that clients reach at {cluster.addresses[leader]}"
         )
-        released = from_json(*words, *at(cluster.nodes[leader]))["released"]
+        released = tool.from_json(*words, *at(cluster.nodes[leader]))["released"]
         assert released["token"] == token
         eventually(lambda: ticket.is_lost, "the holder is told")
         eventually(lambda: not seen(), "the follower applies that too")
 
 
 @under_one_leader
-def test_the_lead_goes_where_it_is_sent(cluster: Cluster) -> None:
+def test_the_lead_goes_where_it_is_sent(tool: Tool, cluster: Cluster) -> None:
     leader = cluster.leader(unanimous=True)
     to = (leader + 1) % 3
     words = ("transfer", "--to", str(to))
-    assert "set --address to the node that clients reach at" in refusal(
+    assert "set --address to the node that clients reach at" in tool.refusal(
         REFUSED, *words, *at(cluster.nodes[to])
     )
-    assert refusal(REFUSED, "transfer", "--to", str(leader), *at(cluster.nodes[leader])).startswith(
-        f"slot {leader} can't become the leader now"
-    )
-    output(*words, *at(cluster.nodes[leader]))
+    assert tool.refusal(
+        REFUSED, "transfer", "--to", str(leader), *at(cluster.nodes[leader])
+    ).startswith(f"slot {leader} can't become the leader now")
+    tool.output(*words, *at(cluster.nodes[leader]))
     eventually(lambda: cluster.leader() == to, "the other one leads")
 
 
-def test_a_follower_gives_the_backup_too(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_follower_gives_the_backup_too(
+    program: list[str], tool: Tool, cluster: Cluster, tmp_path: Path
+) -> None:
     follower = cluster.nodes[(cluster.leader() + 1) % 3]
     with ticketing.sync.connect(cluster.url) as client:
         kept = client.acquire("kept", lease=600)
         held = ("tickets", "--key", "kept", *at(follower))
-        eventually(lambda: from_json(*held)["tickets"], "the follower applies it")
-        output("snapshot", str(tmp_path / "backup"), *at(follower))
+        eventually(lambda: tool.from_json(*held)["tickets"], "the follower applies it")
+        tool.output("snapshot", str(tmp_path / "backup"), *at(follower))
     _, replica = snapshot_file.read((tmp_path / "backup").read_bytes())
     assert replica.table.tokens([b"kept"]) == {b"kept": kept.token}
     alone = str(tmp_path / "alone")
     words = ("restore", "--snapshot", str(tmp_path / "backup"), "--data-dir", alone)
-    assert from_json(*words, "--slots", "1", "--restart-grace", "0")["slots"] == 1
-    with Server(admin_listen="127.0.0.1:0", data_dir=alone) as server:
-        (ticket,) = from_json("tickets", "--key", "kept", *at(server))["tickets"]
+    assert tool.from_json(*words, "--slots", "1", "--restart-grace", "0")["slots"] == 1
+    with Server(program, admin_listen="127.0.0.1:0", data_dir=alone) as server:
+        (ticket,) = tool.from_json("tickets", "--key", "kept", *at(server))["tickets"]
         assert ticket["token"] == str(kept.token)
         with ticketing.sync.connect(server.url) as client:
             granted = client.try_acquire("free at once")
@@ -147,41 +151,43 @@ def test_a_follower_gives_the_backup_too(cluster: Cluster, tmp_path: Path) -> No
             assert granted.token > kept.token
 
 
-def test_a_lost_majority_is_recovered_from_one_node(cluster: Cluster) -> None:
+def test_a_lost_majority_is_recovered_from_one_node(tool: Tool, cluster: Cluster) -> None:
     with ticketing.sync.connect(cluster.url) as client:
         before = client.acquire("before", lease=600)
         left = cluster.leader()
         held = ("tickets", "--key", "before", *at(cluster.nodes[left]))
-        assert from_json(*held)["tickets"]
-        old_id = from_json("status", *at(cluster.nodes[left]))["cluster_id"]
+        assert tool.from_json(*held)["tickets"]
+        old_id = tool.from_json("status", *at(cluster.nodes[left]))["cluster_id"]
         # The followers can commit the ticket before the leader has written it to its own disk.
         own = ("status", *at(cluster.nodes[left]))
-        eventually(lambda: not from_json(*own)["members"][left]["lag_entries"], "it is on disk")
+        eventually(
+            lambda: not tool.from_json(*own)["members"][left]["lag_entries"], "it is on disk"
+        )
         for slot in range(3):
             cluster.kill(slot)
         for slot in range(3):
             if slot != left:
                 cluster.wipe(slot)
     directory = cluster.path(left)
-    text = refusal(USAGE, "recover", "--data-dir", directory)
+    text = tool.refusal(USAGE, "recover", "--data-dir", directory)
     assert re.match(rf"the node of slot {left} has \d+ tickets as of entry \d+ of term \d+", text)
     words = ("recover", "--data-dir", directory, "--yes", "--restart-grace", "3s")
-    made = from_json(*words)
+    made = tool.from_json(*words)
     assert (made["slot"], made["slots"], made["restart_grace_ms"]) == (left, 3, 3_000)
     for slot in range(3):
         cluster.restart(slot)
     assert cluster.leader() == left
 
     def voters() -> int:
-        members = from_json("status", *at(cluster.nodes[left]))["members"]
+        members = tool.from_json("status", *at(cluster.nodes[left]))["members"]
         return sum(member["kind"] == "voter" for member in members)
 
     eventually(lambda: voters() == 3, "the empty nodes join")
-    shown = from_json("status", *at(cluster.nodes[(left + 1) % 3]))
+    shown = tool.from_json("status", *at(cluster.nodes[(left + 1) % 3]))
     assert shown["cluster_id"] == made["cluster_id"] != old_id
-    (ticket,) = from_json(*held[:-1], at(cluster.nodes[left])[1])["tickets"]
+    (ticket,) = tool.from_json(*held[:-1], at(cluster.nodes[left])[1])["tickets"]
     assert ticket["token"] == str(before.token)
     with ticketing.sync.connect(cluster.url) as client:
         assert client.acquire("after", wait_timeout=WAIT_S).token > before.token
-    output("drain", *at(cluster.nodes[left]))
+    tool.output("drain", *at(cluster.nodes[left]))
     assert cluster.nodes[left].wait() == 0

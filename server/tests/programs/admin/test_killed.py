@@ -14,8 +14,8 @@ import pytest
 
 from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP, State, check, files, state_of, unpack
-from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, captured, command, using
-from tests.programs.marks import both_tools, compares_tools, starts_none
+from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
+from tests.programs.marks import compares_tools
 from tests.programs.refusals import strace
 from tests.programs.servers import PYTHON, Server, released_server, ticketingd
 from tools.builds import released
@@ -37,9 +37,9 @@ CASES = {
 class Trial:
     """A command, and a directory of the service's user for it to work on."""
 
-    def __init__(self, source: str, words: str, folder: Path) -> None:
+    def __init__(self, tool: Tool, source: str, words: str, folder: Path) -> None:
         self.path, self._log = folder / "data", folder / "trace"
-        self._source = source
+        self._tool, self._source = tool, source
         self.words = [*words.split(), "--data-dir", str(self.path)]
         self.reset()
 
@@ -53,7 +53,7 @@ class Trial:
 
     def _run(self, *tracer: str) -> int:
         self.reset()
-        words = [*tracer, "-EPYTHONDONTWRITEBYTECODE=1", *command(), *self.words]
+        words = [*tracer, "-EPYTHONDONTWRITEBYTECODE=1", *self._tool.command(), *self.words]
         return subprocess.run(words, stdout=subprocess.DEVNULL, timeout=WAIT_S).returncode
 
     def trace(self) -> list[str]:
@@ -69,11 +69,11 @@ class Trial:
                 yield f"{name} {number}"
 
 
-@both_tools
-@starts_none
 @pytest.mark.parametrize("case", CASES)
-def test_a_kill_leaves_the_old_state_or_the_new_one_or_a_refusal(case: str, tmp_path: Path) -> None:
-    trial = Trial(*CASES[case], tmp_path)
+def test_a_kill_leaves_the_old_state_or_the_new_one_or_a_refusal(
+    tool: Tool, case: str, tmp_path: Path
+) -> None:
+    trial = Trial(tool, *CASES[case], tmp_path)
     old, before = state_of(trial.path), files(trial.path)
     calls = trial.trace()
     new = state_of(trial.path)
@@ -94,7 +94,7 @@ def test_a_kill_leaves_the_old_state_or_the_new_one_or_a_refusal(case: str, tmp_
         assert check(ticketingd(), trial.path, state or new).returncode == 4 * (not state), place
         # A finished restore or growth isn't repeated, but its files still get their owner.
         is_done = outcome == "new" and case in ("restore", "grow")
-        assert captured(*trial.words)[0] == 4 * is_done, place
+        assert tool.captured(*trial.words)[0] == 4 * is_done, place
         assert is_new(state_of(trial.path)), place
         assert {path.stat().st_uid for path in trial.path.rglob("*")} == {OWNER}, place
         if case == "set-aside":
@@ -111,9 +111,8 @@ def test_a_kill_leaves_the_old_state_or_the_new_one_or_a_refusal(case: str, tmp_
 def test_both_tools_write_and_sync_in_the_same_order(case: str, tmp_path: Path) -> None:
     """A kill loses no unsynced data, so this test stands in for a power failure."""
 
-    def steps(tool: str) -> list[str]:
-        with using(tool):
-            calls = Trial(*CASES[case], tmp_path).trace()
+    def steps(tool: Tool) -> list[str]:
+        calls = Trial(tool, *CASES[case], tmp_path).trace()
         found = []
         for call in calls:
             name = re.sub("at2?$", "", call.partition("(")[0])
@@ -124,25 +123,24 @@ def test_both_tools_write_and_sync_in_the_same_order(case: str, tmp_path: Path) 
                 found += [step] * ([step] != found[-1:] or not step.endswith("/spare"))
         return found
 
-    in_rust = steps(DAEMON_TOOL)
+    in_rust = steps(RUST_TOOL)
     assert len(in_rust) > 10
-    assert in_rust == steps(REFERENCE_TOOL)
+    assert in_rust == steps(PYTHON_TOOL)
 
 
 @compares_tools
 def test_no_release_starts_on_a_part_of_the_files(tmp_path: Path) -> None:
-    trial = Trial("cab426a/durable", "set-aside --yes", tmp_path)
+    trial = Trial(RUST_TOOL, "cab426a/durable", "set-aside --yes", tmp_path)
     whole = {path.name for path in trial.path.iterdir()}
     programs = [PYTHON, ticketingd(), *map(released_server, released.COMMITS)]
     seen = set()
-    with using(DAEMON_TOOL):
-        for place in trial.kills(trial.trace()):
-            names = frozenset(path.name for path in trial.path.iterdir() if path.is_file())
-            if names >= whole or names <= {"lock"} or names in seen:
-                continue
-            seen.add(names)
-            for program in programs:
-                said = Server(program=program, data_dir=str(trial.path)).refusal()
-                knows_mark = program in [*programs[:2], released_server("e37a5199")]
-                assert ("was interrupted" if knows_mark else "identity is missing") in said, place
+    for place in trial.kills(trial.trace()):
+        names = frozenset(path.name for path in trial.path.iterdir() if path.is_file())
+        if names >= whole or names <= {"lock"} or names in seen:
+            continue
+        seen.add(names)
+        for program in programs:
+            said = Server(program, data_dir=str(trial.path)).refusal()
+            knows_mark = program in [*programs[:2], released_server("e37a5199")]
+            assert ("was interrupted" if knows_mark else "identity is missing") in said, place
     assert len(seen) >= 3

@@ -15,19 +15,17 @@ from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE
 
 from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP, files, state_of, unpack
-from tests.programs.admin_tool import command, output, refusal
-from tests.programs.marks import both_tools, starts_none
+from tests.programs.admin_tool import Tool
 from tests.programs.refusals import strace
 from tests.programs.small_disks import small_disk
 
-pytestmark = [both_tools, starts_none]
 NODE = "0985f19c/cluster/1"
 SNAPSHOT = f"snapshot-{9:020}-0123abcd"
 RESTORE = ["restore", "--snapshot", BACKUP]
 
 
 @pytest.mark.parametrize("name", ["recover", "set-aside"])
-def test_a_dry_run_changes_nothing(name: str, tmp_path: Path) -> None:
+def test_a_dry_run_changes_nothing(tool: Tool, name: str, tmp_path: Path) -> None:
     data = unpack(NODE, tmp_path / "data")
     (data / "lock").unlink()
     for file in ("snapshot-2026-12-30.snap", SNAPSHOT, "identity.tmp"):
@@ -37,12 +35,12 @@ def test_a_dry_run_changes_nothing(name: str, tmp_path: Path) -> None:
         return {path: path.stat().st_ctime_ns for path in (data, *data.iterdir())}
 
     before, times = files(data), changed_at()
-    assert "add --yes" in refusal(USAGE, name, "--data-dir", str(data))
+    assert "add --yes" in tool.refusal(USAGE, name, "--data-dir", str(data))
     assert changed_at() == times
     assert files(data) == before
 
 
-def test_a_store_deletes_only_the_names_that_it_makes(tmp_path: Path) -> None:
+def test_a_store_deletes_only_the_names_that_it_makes(tool: Tool, tmp_path: Path) -> None:
     data = unpack(NODE, tmp_path / "data")
     others = {"snapshot-2026-12-30.snap", "snapshot-1-20261230", f"{SNAPSHOT}.snap", "notes.tmp"}
     others |= {f"torn-{number}-1" for number in range(5)}
@@ -54,7 +52,7 @@ def test_a_store_deletes_only_the_names_that_it_makes(tmp_path: Path) -> None:
     content = bytearray(segment.read_bytes())
     content[len(content.rstrip(b"\0")) - 1] ^= 0xFF
     segment.write_bytes(content)
-    output("recover", "--data-dir", str(data), "--yes")
+    tool.output("recover", "--data-dir", str(data), "--yes")
     assert files(data).keys() & (others | own) == others
     assert list(data.glob("torn-0000*"))
 
@@ -72,7 +70,7 @@ def test_a_store_deletes_only_the_names_that_it_makes(tmp_path: Path) -> None:
     ],
 )
 def test_an_interrupted_command_hands_over_its_files(
-    words: list[str], name: str, call: str, tmp_path: Path
+    tool: Tool, words: list[str], name: str, call: str, tmp_path: Path
 ) -> None:
     data = tmp_path if words == RESTORE else unpack(NODE, tmp_path / "data")
     for path in (data, *data.iterdir()):
@@ -81,7 +79,7 @@ def test_an_interrupted_command_hands_over_its_files(
     # A test that runs in the background inherits ignored signals.
     tracer = ["env", "--default-signal", "PYTHONDONTWRITEBYTECODE=1"]
     tracer += strace(call, f"signal={name}:when=2")
-    done = subprocess.run([*tracer, *command(), *words, "--data-dir", data], timeout=WAIT_S)
+    done = subprocess.run([*tracer, *tool.command(), *words, "--data-dir", data], timeout=WAIT_S)
     assert {path.stat().st_uid for path in data.iterdir()} == {12_345}
     if name != "HUP":
         number = signal.Signals[f"SIG{name}"]
@@ -90,35 +88,37 @@ def test_an_interrupted_command_hands_over_its_files(
         assert state_of(data) == before
 
 
-def test_a_compressed_backup_is_named_as_such(tmp_path: Path) -> None:
+def test_a_compressed_backup_is_named_as_such(tool: Tool, tmp_path: Path) -> None:
     file, data = tmp_path / "backup", tmp_path / "data"
     for name, module in (("gzip", gzip), ("bzip2", bz2), ("xz", lzma)):
         file.write_bytes(module.compress(Path(BACKUP).read_bytes()))
-        assert refusal(DIRECTORY, "restore", "--snapshot", str(file), "--data-dir", str(data)) == (
-            f"--snapshot: {str(file)!a} is compressed; unpack it first with `{name} -d`"
-        )
+        assert tool.refusal(
+            DIRECTORY, "restore", "--snapshot", str(file), "--data-dir", str(data)
+        ) == (f"--snapshot: {str(file)!a} is compressed; unpack it first with `{name} -d`")
     assert not data.exists()
 
 
 @pytest.mark.slow
-def test_a_disk_without_inodes_is_named_as_such(tmp_path: Path) -> None:
+def test_a_disk_without_inodes_is_named_as_such(tool: Tool, tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", 64, files=3) as disk:
-        words = [*disk.prefix, *command(), *RESTORE, "--data-dir", tmp_path / "disk/data"]
+        words = [*disk.prefix, *tool.command(), *RESTORE, "--data-dir", tmp_path / "disk/data"]
         done = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == DISK
     assert "no free inodes" in done.stderr
 
 
 def test_an_empty_variable_is_not_the_current_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tool: Tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     for words in (RESTORE, ["recover", "--yes"], ["grow"], ["set-aside", "--yes"]):
-        assert "--data-dir: must be a path" in refusal(USAGE, *words, "--data-dir", "")
+        assert "--data-dir: must be a path" in tool.refusal(USAGE, *words, "--data-dir", "")
     assert not files(tmp_path)
 
 
 @pytest.mark.parametrize("words", [["recover"], ["grow"], ["set-aside", "--yes"], RESTORE])
-def test_a_dangling_link_is_named(words: list[str], tmp_path: Path) -> None:
+def test_a_dangling_link_is_named(tool: Tool, words: list[str], tmp_path: Path) -> None:
     (tmp_path / "data").symlink_to("unmounted")
-    assert "is a link to unmounted" in refusal(DIRECTORY, *words, f"--data-dir={tmp_path}/data")
+    assert "is a link to unmounted" in tool.refusal(
+        DIRECTORY, *words, f"--data-dir={tmp_path}/data"
+    )

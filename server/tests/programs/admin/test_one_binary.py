@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -14,26 +13,20 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.testing import make_certificates
 
 from tests.programs.admin.test_connect import fill
-from tests.programs.admin_tool import DAEMON_TOOL, at, from_json, output, refusal, using
-from tests.programs.marks import compares_tools
+from tests.programs.admin_tool import Tool, at
+from tests.programs.marks import only_ticketingd
 from tests.programs.servers import ADMIN, PYTHON, Server, run
 from tests.programs.system_faults import HANG, SystemFaults
 
-pytestmark = compares_tools
-
-
-@pytest.fixture(autouse=True)
-def _daemon_tool() -> Iterator[None]:
-    with using(DAEMON_TOOL):
-        yield
+pytestmark = only_ticketingd("They test its admin command.")
 
 
 @pytest.mark.parametrize(
     ("guess", "meant"),
     [("status", "status"), ("backup file", "snapshot"), ("--data-dir d recover", "recover")],
 )
-def test_a_guess_is_pointed_to_the_command(guess: str, meant: str) -> None:
-    done = run(*guess.split())
+def test_a_guess_is_pointed_to_the_command(program: list[str], guess: str, meant: str) -> None:
+    done = run(program, *guess.split())
     assert done.returncode == USAGE
     hint = shlex.split(done.stderr.partition("try: ")[2])
     assert subprocess.check_output(hint, text=True).startswith(f"usage: ticketingd admin {meant} ")
@@ -41,50 +34,54 @@ def test_a_guess_is_pointed_to_the_command(guess: str, meant: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_tls", [False, True])
-def test_a_python_server_needs_the_other_tool(is_tls: bool, tmp_path: Path) -> None:
+def test_a_python_server_needs_the_other_tool(tool: Tool, is_tls: bool, tmp_path: Path) -> None:
     made = make_certificates(tmp_path)
     tls = {"admin_tls_cert": str(made.server_cert), "admin_tls_key": str(made.server_key)}
-    with Server(program=PYTHON, **ADMIN, **(tls if is_tls else {})) as server:
+    with Server(PYTHON, **ADMIN, **(tls if is_tls else {})) as server:
         words = ("drain", *at(server), *(["--tls-ca", str(made.ca)] if is_tls else []))
-        assert "use ticketing-admin" in refusal(NO_ANSWER, *words)
+        assert "use ticketing-admin" in tool.refusal(NO_ANSWER, *words)
         assert server.alive
 
 
 def test_the_system_and_a_pinned_certificate_can_be_trusted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    program: list[str], tool: Tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = make_certificates(tmp_path)
     tls = {"admin_tls_cert": str(made.server_cert), "admin_tls_key": str(made.server_key)}
-    with Server(**ADMIN, **tls) as server:
-        output("status", *at(server), "--tls-ca", str(made.server_cert))
-        refusal(NO_ANSWER, "status", *at(server), "--tls-ca", str(made.client_cert))
+    with Server(program, **ADMIN, **tls) as server:
+        tool.output("status", *at(server), "--tls-ca", str(made.server_cert))
+        tool.refusal(NO_ANSWER, "status", *at(server), "--tls-ca", str(made.client_cert))
         pinned = ("--tls-ca", str(made.server_cert), "--tls-name", "other")
-        assert "not valid for 'other'" in refusal(NO_ANSWER, "status", *at(server), *pinned)
+        assert "not valid for 'other'" in tool.refusal(NO_ANSWER, "status", *at(server), *pinned)
         monkeypatch.setenv("SSL_CERT_FILE", str(made.ca))
-        output("status", *at(server), "--tls")
+        tool.output("status", *at(server), "--tls")
 
 
 @pytest.mark.slow
-def test_a_large_backup_and_a_long_list_come_through_a_unix_socket(tmp_path: Path) -> None:
+def test_a_large_backup_and_a_long_list_come_through_a_unix_socket(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     settings = {"admin_listen": f"unix:{tmp_path}/admin", "data_dir": str(tmp_path / "data")}
-    with Server(**settings) as server, ticketing.sync.connect(server.url) as client:
+    with Server(program, **settings) as server, ticketing.sync.connect(server.url) as client:
         tokens = [str(ticket.token) for ticket in fill(client, 1_500_000)]
         assert [
-            it["token"] for it in from_json("tickets", "--all", *at(server))["tickets"]
+            it["token"] for it in tool.from_json("tickets", "--all", *at(server))["tickets"]
         ] == tokens
-        output("snapshot", str(tmp_path / "backup"), *at(server))
+        tool.output("snapshot", str(tmp_path / "backup"), *at(server))
     assert snapshot_file.read((tmp_path / "backup").read_bytes())[1].table.tickets == len(tokens)
 
 
 @pytest.mark.slow
-def test_each_address_of_a_name_is_tried_and_a_look_up_has_a_timeout(tmp_path: Path) -> None:
-    with Server(**ADMIN) as server:
+def test_each_address_of_a_name_is_tried_and_a_look_up_has_a_timeout(
+    program: list[str], tmp_path: Path
+) -> None:
+    with Server(program, **ADMIN) as server:
         faults = SystemFaults(tmp_path / "faults", server)
         words = ("admin", "status", f"--address=a.example:{server.address_of('admin-listen')[1]}")
         preload = {name: server._env[name] for name in ("LD_PRELOAD", "FAULTS_FOLDER")}
         faults.resolve("a.example", "127.0.0.9", "127.0.0.1")
-        assert run(*words, **preload).returncode == 0
+        assert run(program, *words, **preload).returncode == 0
         faults.resolve("a.example")
-        assert run(*words, **preload).stderr.endswith("; check --address\n")
+        assert run(program, *words, **preload).stderr.endswith("; check --address\n")
         faults.resolve("a.example", HANG)
-        assert "DNS may be slow" in run(*words, "--timeout=100ms", **preload).stderr
+        assert "DNS may be slow" in run(program, *words, "--timeout=100ms", **preload).stderr

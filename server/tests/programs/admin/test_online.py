@@ -21,19 +21,9 @@ from ticketing_spec import load_spec
 from ticketing_spec.codec import fingerprint
 
 from tests.patience import WAIT_S, wait_until_ready
-from tests.programs.admin_tool import (
-    REFERENCE_TOOL,
-    at,
-    command,
-    in_hints,
-    output,
-    refusal,
-    tool_name,
-)
-from tests.programs.marks import both_tools
+from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
 from tests.programs.servers import ADMIN, Server
 
-pytestmark = both_tools
 SECRET = "a-secret-of-administration"
 STATE = (
     r"(memory: alone, term 0, index 0|durable: alone, term \d+, index \d+), cluster time \d+ms\n"
@@ -41,15 +31,15 @@ STATE = (
 
 
 @pytest.fixture
-def server(mode: dict[str, str]) -> Iterator[Server]:
-    with Server(**ADMIN, **mode) as running:
+def server(program: list[str], mode: dict[str, str]) -> Iterator[Server]:
+    with Server(program, **ADMIN, **mode) as running:
         wait_until_ready(running)
         yield running
 
 
 @pytest.mark.parametrize("mode", ["memory"], indirect=True)
-def test_status_as_table_and_json(server: Server) -> None:
-    text = output("status", *at(server))
+def test_status_as_table_and_json(tool: Tool, server: Server) -> None:
+    text = tool.output("status", *at(server))
     assert re.fullmatch(
         STATE
         + r"version        \S+ \((python|native|ticketingd)\)\n"
@@ -66,16 +56,16 @@ def test_status_as_table_and_json(server: Server) -> None:
         + f"fingerprint    {fingerprint(load_spec('version3'), None).hex()}\n",
         text,
     )
-    status = json.loads(output("--json", *at(server), "status"))
+    status = json.loads(tool.output("--json", *at(server), "status"))
     assert status["state"]["mode"] == "memory"
     assert status["tickets"] == 0
 
 
-def test_lists_page_filter_and_line_up(server: Server) -> None:
+def test_lists_page_filter_and_line_up(tool: Tool, server: Server) -> None:
     with ticketing.sync.connect(server.url, name="holder") as client:
         held = [client.acquire(key) for key in ("first one", "second")]
         tokens = [ticket.token for ticket in held]
-        text = output("tickets", *at(server))
+        text = tool.output("tickets", *at(server))
         state, head, *rows = text.splitlines()
         assert re.fullmatch(STATE, state + "\n")
         column = head.index("KEYS")
@@ -83,21 +73,23 @@ def test_lists_page_filter_and_line_up(server: Server) -> None:
         assert [int(row.split()[0]) for row in rows] == tokens
         assert {row[head.index("NAME") :].split(";")[0] for row in rows} == {"holder"}
 
-        first = output("tickets", "--limit", "1", *at(server))
+        first = tool.output("tickets", "--limit", "1", *at(server))
         assert first.endswith(f"\nthere are more; add --after {tokens[0]} or --all\n")
-        rest = output("tickets", "--after", str(tokens[0]), *at(server))
+        rest = tool.output("tickets", "--after", str(tokens[0]), *at(server))
         assert len(rest.splitlines()) == 3
-        everything = json.loads(output("tickets", "--all", "--limit", "1", "--json", *at(server)))
+        everything = json.loads(
+            tool.output("tickets", "--all", "--limit", "1", "--json", *at(server))
+        )
         assert [int(t["token"]) for t in everything["tickets"]] == tokens
         assert everything["next_after"] is None
-        found = json.loads(output("tickets", "--key", r"first\x20one", "--json", *at(server)))
+        found = json.loads(tool.output("tickets", "--key", r"first\x20one", "--json", *at(server)))
         assert [t["keys"] for t in found["tickets"]] == [[r"first\x20one"]]
-        none = output("waiters", *at(server)).splitlines()
+        none = tool.output("waiters", *at(server)).splitlines()
         assert none[1:] == ["JOINED  STATE  WAITED  LEFT  NAME  PEER  CLIENT  KEYS"]
 
 
 def test_a_limit_over_a_page_is_fetched_page_by_page(
-    server: Server, monkeypatch: pytest.MonkeyPatch
+    tool: Tool, server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ticketing_server.admin.cli.online.PAGE_MAX", 2)
     with ticketing.sync.connect(server.url) as client:
@@ -108,101 +100,107 @@ def test_a_limit_over_a_page_is_fetched_page_by_page(
             (("--all",), tokens),
             (("--limit", "5"), tokens),
         ):
-            text = output("tickets", "--json", *words, *at(server))
+            text = tool.output("tickets", "--json", *words, *at(server))
             assert [int(t["token"]) for t in json.loads(text)["tickets"]] == expected
 
 
-def test_force_release_shows_whose_it_was(server: Server) -> None:
+def test_force_release_shows_whose_it_was(tool: Tool, server: Server) -> None:
     with ticketing.sync.connect(server.url, name="holder") as client:
         ticket = client.acquire("a b", lease=60)
         lost = threading.Event()
         waiting = threading.Thread(target=lambda: (ticket.wait_lost(), lost.set()), daemon=True)
         waiting.start()
-        text = output("force-release", "a b", str(ticket.token), *at(server))
+        text = tool.output("force-release", "a b", str(ticket.token), *at(server))
         assert re.fullmatch(
             STATE + r"released:\nTOKEN .*KEYS\n" + rf"{ticket.token} .*holder\S* .*a b\n", text
         )
         assert lost.wait(WAIT_S)
-        again = refusal(REFUSED, "force-release", "a b", str(ticket.token), *at(server))
+        again = tool.refusal(REFUSED, "force-release", "a b", str(ticket.token), *at(server))
         assert again == (
             "nobody holds the key a b; see: "
-            f"{in_hints()} {' '.join(at(server))} tickets --key 'a b'"
+            f"{tool.in_hints()} {' '.join(at(server))} tickets --key 'a b'"
         )
         other = client.acquire("c d")
-        text = output("force-release", r"c\x20d", str(other.token), "--json", *at(server))
+        text = tool.output("force-release", r"c\x20d", str(other.token), "--json", *at(server))
         assert json.loads(text)["released"]["keys"] == [r"c\x20d"]
 
 
-def test_what_a_server_can_t_do_is_one_line(server: Server) -> None:
-    assert refusal(REFUSED, "transfer", *at(server)) == ("this server doesn't belong to a cluster")
-    assert refusal(REFUSED, "transfer", "--to", "2", *at(server)).startswith("this server doesn't")
+def test_what_a_server_can_t_do_is_one_line(tool: Tool, server: Server) -> None:
+    assert tool.refusal(REFUSED, "transfer", *at(server)) == (
+        "this server doesn't belong to a cluster"
+    )
+    assert tool.refusal(REFUSED, "transfer", "--to", "2", *at(server)).startswith(
+        "this server doesn't"
+    )
 
 
 @pytest.mark.parametrize("mode", ["memory"], indirect=True)
-def test_a_snapshot_that_fails_leaves_no_file(server: Server, tmp_path: Path) -> None:
-    assert refusal(REFUSED, "snapshot", str(tmp_path / "backup"), *at(server)) == (
+def test_a_snapshot_that_fails_leaves_no_file(tool: Tool, server: Server, tmp_path: Path) -> None:
+    assert tool.refusal(REFUSED, "snapshot", str(tmp_path / "backup"), *at(server)) == (
         "there are no backups in memory mode; start the server with --data-dir"
     )
     assert list(tmp_path.iterdir()) == []
     there = tmp_path / "there"
     there.write_text("precious")
-    assert refusal(DISK, "snapshot", str(there), *at(server)) == (
+    assert tool.refusal(DISK, "snapshot", str(there), *at(server)) == (
         f"{str(there)!a} can't be written (it already exists); choose another file"
     )
     assert there.read_text() == "precious"
     missing = tmp_path / "missing" / "file"
-    assert refusal(DISK, "snapshot", str(missing), *at(server)).startswith(
+    assert tool.refusal(DISK, "snapshot", str(missing), *at(server)).startswith(
         f"{str(missing)!a} can't be written (No such file or directory)"
     )
 
 
-def test_drain_ends_the_server(server: Server) -> None:
-    text = output("drain", *at(server))
+def test_drain_ends_the_server(tool: Tool, server: Server) -> None:
+    text = tool.output("drain", *at(server))
     assert re.fullmatch(STATE + "the server is shutting down, which takes at most 10 s\n", text)
     assert server.wait() == 0
-    assert refusal(NO_ANSWER, "status", *at(server)).startswith(
+    assert tool.refusal(NO_ANSWER, "status", *at(server)).startswith(
         f"can't connect to {at(server)[1]} (Connection refused); start the server with"
         f" --admin-listen {at(server)[1]}, or set --address"
     )
 
 
-def test_nobody_there_and_somebody_else(server: Server) -> None:
-    assert refusal(NO_ANSWER, "status", "--address", "unix:/nowhere") == (
+def test_nobody_there_and_somebody_else(tool: Tool, server: Server) -> None:
+    assert tool.refusal(NO_ANSWER, "status", "--address", "unix:/nowhere") == (
         "can't connect to unix:/nowhere (No such file or directory); start the server with"
         " --admin-listen unix:/nowhere, or set --address"
     )
     clients = ":".join(map(str, server.address))
-    assert refusal(NO_ANSWER, "status", "--address", clients).startswith(
+    assert tool.refusal(NO_ANSWER, "status", "--address", clients).startswith(
         f"{clients} doesn't answer as expected: check that this is the server's --admin-listen,"
         " and add --tls-ca FILE if it uses TLS; "
     )
 
 
-def test_secrets_from_file_and_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_secrets_from_file_and_environment(
+    program: list[str], tool: Tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = tmp_path / "secrets"
     path.write_text(f"ops {SECRET}\n")
-    with Server(admin_listen="127.0.0.1:0", admin_secret_file=str(path)) as server:
+    with Server(program, admin_listen="127.0.0.1:0", admin_secret_file=str(path)) as server:
         monkeypatch.setenv(ADMIN_ADDRESS_ENV, at(server)[1])
-        assert refusal(REFUSED, "status") == (
+        assert tool.refusal(REFUSED, "status") == (
             "this server requires a secret for administration; try: --secret-file FILE,"
             " TICKETING_ADMIN_SECRET_FILE or TICKETING_ADMIN_SECRET"
         )
-        output("status", "--secret-file", str(path))
+        tool.output("status", "--secret-file", str(path))
         monkeypatch.setenv(SECRET_FILE_ENV, str(path))
-        output("status")
+        tool.output("status")
         monkeypatch.setenv(ADMIN_SECRET_ENV, "another-secret-of-it")
-        assert refusal(REFUSED, "status") == (
+        assert tool.refusal(REFUSED, "status") == (
             "wrong secret; compare it with the server's --admin-secret-file. The secret came from"
             " TICKETING_ADMIN_SECRET, which overrides TICKETING_ADMIN_SECRET_FILE"
         )
         monkeypatch.delenv(SECRET_FILE_ENV)
         monkeypatch.setenv(ADMIN_SECRET_ENV, f'"{SECRET}"')
-        assert refusal(REFUSED, "status").endswith(
+        assert tool.refusal(REFUSED, "status").endswith(
             "came from TICKETING_ADMIN_SECRET, whose quotes count as part of the secret"
         )
         stale = tmp_path / "stale"
         stale.write_text("another-secret-of-it")
-        message = refusal(REFUSED, "status", "--secret-file", str(stale))
+        message = tool.refusal(REFUSED, "status", "--secret-file", str(stale))
         assert message.endswith(f"came from the file {str(stale)!a} (--secret-file)")
 
 
@@ -212,7 +210,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 
 def test_tls_with_and_without_a_certificate_of_its_own(
-    certificates: Certificates, tmp_path: Path
+    program: list[str], tool: Tool, certificates: Certificates, tmp_path: Path
 ) -> None:
     c = certificates
     settings = {
@@ -221,30 +219,35 @@ def test_tls_with_and_without_a_certificate_of_its_own(
         "admin_tls_key": str(c.server_key),
         "admin_tls_client_ca": str(c.ca),
     }
-    with Server(**settings) as server:
+    with Server(program, **settings) as server:
         status = ("status", *at(server))
         own = ("--tls-cert", str(c.client_cert), "--tls-key", str(c.client_key))
-        output(*status, "--tls-ca", str(c.ca), *own)
-        output(*status, "--tls-ca", str(c.ca), *own, "--tls-name", "localhost")
+        tool.output(*status, "--tls-ca", str(c.ca), *own)
+        tool.output(*status, "--tls-ca", str(c.ca), *own, "--tls-name", "localhost")
         no_tls = f"no TLS connection to {at(server)[1]}: check that --tls-ca signed"
-        assert refusal(NO_ANSWER, *status, "--tls-ca", str(c.ca)).startswith(no_tls)
-        assert refusal(NO_ANSWER, *status, "--tls", *own).startswith(no_tls)
+        assert tool.refusal(NO_ANSWER, *status, "--tls-ca", str(c.ca)).startswith(no_tls)
+        assert tool.refusal(NO_ANSWER, *status, "--tls", *own).startswith(no_tls)
         wrong_name = ("--tls-ca", str(c.ca), *own, "--tls-name", "elsewhere")
-        assert refusal(NO_ANSWER, *status, *wrong_name).startswith(no_tls)
-        assert refusal(NO_ANSWER, *status).startswith(f"{at(server)[1]} doesn't answer as")
+        assert tool.refusal(NO_ANSWER, *status, *wrong_name).startswith(no_tls)
+        assert tool.refusal(NO_ANSWER, *status).startswith(f"{at(server)[1]} doesn't answer as")
         nothing = tmp_path / "nothing.pem"
-        assert refusal(USAGE, *status, "--tls-ca", str(nothing)) == (
+        assert tool.refusal(USAGE, *status, "--tls-ca", str(nothing)) == (
             f"--tls-ca: {str(nothing)!a} can't be read: No such file or directory"
         )
         nothing.write_text("nothing")
-        assert refusal(USAGE, *status, "--tls-ca", str(nothing)) == (
+        assert tool.refusal(USAGE, *status, "--tls-ca", str(nothing)) == (
             f"--tls-ca: {str(nothing)!a} contains no certificate"
         )
 
 
 @pytest.mark.parametrize(("indent", "encoding"), [("", "utf-8"), ("  ", "utf-8"), ("", "utf-16")])
 def test_both_ends_use_every_certificate_of_an_untidy_file(
-    certificates: Certificates, tmp_path: Path, indent: str, encoding: str
+    program: list[str],
+    tool: Tool,
+    certificates: Certificates,
+    tmp_path: Path,
+    indent: str,
+    encoding: str,
 ) -> None:
     def marked(*parts: Path) -> str:
         path = tmp_path / f"marked-{parts[-1].name}"
@@ -260,18 +263,18 @@ def test_both_ends_use_every_certificate_of_an_untidy_file(
         "admin_tls_key": marked(c.server_key),
         "admin_tls_client_ca": authorities,
     }
-    with Server(**settings) as server:
+    with Server(program, **settings) as server:
         own = ("--tls-cert", marked(c.client_cert), "--tls-key", marked(c.client_key))
         command = ("status", *at(server), "--tls-ca", authorities, *own)
-        output(*command)
+        tool.output(*command)
         Path(authorities).write_text(c.ca.read_text()[1:])
-        assert "has no BEGIN line" in refusal(USAGE, *command)
+        assert "has no BEGIN line" in tool.refusal(USAGE, *command)
 
 
 @pytest.mark.parametrize("mode", ["memory"], indirect=True)
-def test_output_that_nobody_reads_is_no_error(server: Server) -> None:
+def test_output_that_nobody_reads_is_no_error(tool: Tool, server: Server) -> None:
     with subprocess.Popen(
-        [*command(), "status", *at(server)], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+        [*tool.command(), "status", *at(server)], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:
         assert process.stdout is not None
         assert process.stderr is not None
@@ -280,22 +283,22 @@ def test_output_that_nobody_reads_is_no_error(server: Server) -> None:
         assert process.wait(WAIT_S) == DONE
 
 
-def test_keys_and_reasons_are_shown_as_text(server: Server) -> None:
+def test_keys_and_reasons_are_shown_as_text(tool: Tool, server: Server) -> None:
     with ticketing.sync.connect(server.url) as client:
         ticket = client.acquire("注文/42")
         token = str(ticket.token)
-        assert output("tickets", *at(server)).endswith("  注文/42\n")
-        assert r"\\xe6\\xb3\\xa8" in output("tickets", "--json", *at(server))
-        if tool_name() == REFERENCE_TOOL:  # ticketingd always writes UTF-8.
+        assert tool.output("tickets", *at(server)).endswith("  注文/42\n")
+        assert r"\\xe6\\xb3\\xa8" in tool.output("tickets", "--json", *at(server))
+        if tool is PYTHON_TOOL:  # ticketingd always writes UTF-8.
             env = {**os.environ, "PYTHONIOENCODING": "ascii"}
-            narrow = subprocess.check_output([*command(), "tickets", *at(server)], env=env)
+            narrow = subprocess.check_output([*tool.command(), "tickets", *at(server)], env=env)
             assert narrow.endswith(rb"  \xe6\xb3\xa8\xe6\x96\x87/42" + b"\n")
-        said = refusal(
+        said = tool.refusal(
             REFUSED, "force-release", "注文/42", token, "--reason", "x" * 201, *at(server)
         )
         assert "at most 200 characters" in said
-        output("force-release", "注文/42", token, "--reason", "hängt seit\n9 Uhr", *at(server))
+        tool.output("force-release", "注文/42", token, "--reason", "hängt seit\n9 Uhr", *at(server))
     logged = rf' key=注文/42 token={token} reason="hängt seit\x0a9 Uhr"'
     server.logs(re.escape(logged))
-    output("drain", "--reason", "Umzug", *at(server))
+    tool.output("drain", "--reason", "Umzug", *at(server))
     server.logs(" reason=Umzug$")

@@ -7,14 +7,11 @@ import re
 from pathlib import Path
 
 from tests.patience import eventually, wait_until_ready
-from tests.programs.admin_tool import admin, at, back_up, from_json, output
-from tests.programs.marks import both_tools
+from tests.programs.admin_tool import Tool, at, back_up
 from tests.programs.servers import CONSOLE, Server, gauge, status
 
-pytestmark = both_tools
 
-
-def check(server: Server, reason: str, why: str, seconds: int) -> None:
+def check(tool: Tool, server: Server, reason: str, why: str, seconds: int) -> None:
     paused = status(server)["grants_paused"]
     assert paused["reason"] == reason
     assert seconds - 600 < paused["left_s"] <= seconds
@@ -25,29 +22,31 @@ def check(server: Server, reason: str, why: str, seconds: int) -> None:
     line = rf'^ticketing_grants_paused_seconds{{reason="{reason}"}} (\S+)$'
     (left_s,) = re.findall(line, server.get("/metrics"), re.MULTILINE)
     assert seconds - 600 < float(left_s) <= seconds
-    assert re.search(rf"\ngrants paused +for another \d.*{why}", output("status", *at(server)))
-    paused = from_json("status", *at(server))["grants_paused"]
+    assert re.search(rf"\ngrants paused +for another \d.*{why}", tool.output("status", *at(server)))
+    paused = tool.from_json("status", *at(server))["grants_paused"]
     assert paused["reason"] == reason
     assert seconds - 600 < paused["left_ms"] / 1_000 <= seconds
 
 
-def test_during_the_restart_grace() -> None:
-    with Server(**CONSOLE, restart_grace="1h30m", admin_listen="127.0.0.1:0") as server:
-        check(server, "restart_grace", "--restart-grace", 5_400)
+def test_during_the_restart_grace(program: list[str], tool: Tool) -> None:
+    with Server(program, **CONSOLE, restart_grace="1h30m", admin_listen="127.0.0.1:0") as server:
+        check(tool, server, "restart_grace", "--restart-grace", 5_400)
 
 
-def test_after_a_restore(tmp_path: Path) -> None:
+def test_after_a_restore(program: list[str], tool: Tool, tmp_path: Path) -> None:
     backup, new = str(tmp_path / "backup"), str(tmp_path / "new")
-    with Server(**CONSOLE, data_dir=str(tmp_path / "old"), admin_listen="127.0.0.1:0") as server:
+    with Server(
+        program, **CONSOLE, data_dir=str(tmp_path / "old"), admin_listen="127.0.0.1:0"
+    ) as server:
         back_up(server, Path(backup))
-    assert admin(["restore", "--snapshot", backup, "--data-dir", new]) == 0
-    with Server(**CONSOLE, data_dir=new, admin_listen="127.0.0.1:0") as server:
+    assert tool.run(["restore", "--snapshot", backup, "--data-dir", new]) == 0
+    with Server(program, **CONSOLE, data_dir=new, admin_listen="127.0.0.1:0") as server:
         wait_until_ready(server)
-        check(server, "restore", "restore", 86_400)
+        check(tool, server, "restore", "restore", 86_400)
 
 
-def test_the_pause_ends() -> None:
-    with Server(**CONSOLE, restart_grace="1ms") as server:
+def test_the_pause_ends(program: list[str]) -> None:
+    with Server(program, **CONSOLE, restart_grace="1ms") as server:
         eventually(lambda: status(server)["grants_paused"] is None, "paused")
         assert gauge(server, 'grants_paused_seconds{reason="restart_grace"}') == 0
         assert "paused" not in json.loads(server.get("/console/overview"))["health"]["text"]

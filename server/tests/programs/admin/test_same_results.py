@@ -24,7 +24,7 @@ from ticketing_server.storage.replaced import write_replaced
 from tests.patience import eventually
 from tests.programs.admin.stored import BACKUP, FIXTURES, NODE_SECRET, files, state_of, unpack
 from tests.programs.admin.test_transports import STATUS, response, scripted
-from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, at, captured, from_json, using
+from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool, at
 from tests.programs.marks import compares_tools
 from tests.programs.servers import ADMIN, PYTHON, Server
 
@@ -54,10 +54,9 @@ MORE_CASES = [
 ]
 
 
-def alike(tool: str, *words: str) -> tuple[int, str, str]:
+def alike(tool: Tool, *words: str) -> tuple[int, str, str]:
     """Run a tool, and leave out of its result what names the programs."""
-    with using(tool):
-        code, *texts = captured(*words)
+    code, *texts = tool.captured(*words)
     names = r"\S*ticketing(-admin|d admin|-server|d)"
     out, err = (re.sub(r"ticketingd takes the same flags; ", "", text) for text in texts)
     out = out.replace(r"\u000a", r"\n")  # JSON has both spellings.
@@ -70,7 +69,7 @@ def run_both(path: Path, *words: str) -> int:
     if path.exists():
         shutil.copytree(path, original)
     words = (*words, "--data-dir", str(path))
-    result, written = alike(DAEMON_TOOL, *words), files(path)
+    result, written = alike(RUST_TOOL, *words), files(path)
     with closing(RealDirectory(path, is_reader=True)) as directory:
         identity = read_identity(directory)
     shutil.rmtree(path)
@@ -81,7 +80,7 @@ def run_both(path: Path, *words: str) -> int:
         drawn[:0] = [identity.node_id.to_bytes(8), identity.log_id.to_bytes(8)]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "urandom", lambda _: drawn.pop(0))
-        assert alike(REFERENCE_TOOL, *words) == result
+        assert alike(PYTHON_TOOL, *words) == result
     reference = files(path)
     assert sorted(reference) == sorted(written)
     assert [name for name in written if written[name] != reference[name]] == []
@@ -119,10 +118,12 @@ def test_either_server_opens_what_the_tools_make_of_each_release(
                 2 * int(settings["slot"]) + 1
             ]
         env = NODE_SECRET if settings else {}
-        with Server("", env, server_program, data_dir=copy, **ADMIN, **settings) as server:
+        with Server(server_program, "", env, data_dir=copy, **ADMIN, **settings) as server:
             words = ("tickets", "--all", *at(server))
-            eventually(lambda words=words: from_json(*words)["tickets"], "the state is loaded")
-            tokens = [ticket["token"] for ticket in from_json(*words)["tickets"]]
+            eventually(
+                lambda words=words: PYTHON_TOOL.from_json(*words)["tickets"], "the state is loaded"
+            )
+            tokens = [ticket["token"] for ticket in PYTHON_TOOL.from_json(*words)["tickets"]]
         assert tokens == [ticket["token"] for ticket in expected["tickets"]]
 
 
@@ -194,8 +195,8 @@ def test_both_tools_show_an_answer_alike(command: str) -> None:
     for more in ([], ["--json"]):
         with scripted(STATUS, answer, STATUS, answer) as (where, _):
             words = (*more, *command.split(), f"--address={where}")
-            result = alike(DAEMON_TOOL, *words)
-            assert result == alike(REFERENCE_TOOL, *words)
+            result = alike(RUST_TOOL, *words)
+            assert result == alike(PYTHON_TOOL, *words)
         assert result[0] == 0
 
 
@@ -232,23 +233,23 @@ def test_both_tools_refuse_alike(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    result = alike(DAEMON_TOOL, *command.split())
-    assert result == alike(REFERENCE_TOOL, *command.split())
+    result = alike(RUST_TOOL, *command.split())
+    assert result == alike(PYTHON_TOOL, *command.split())
     assert result[0] in (2, 4)
 
 
 def test_both_tools_have_the_same_commands_and_flags() -> None:
-    def listed(tool: str, *words: str) -> set[str]:
+    def listed(tool: Tool, *words: str) -> set[str]:
         return set(
             re.findall(r"(?m)^ {2,4}(--[a-z-]+|[a-z-]+(?=  |$))", alike(tool, *words, "-h")[1])
         )
 
-    commands = {name for name in listed(DAEMON_TOOL) if not name.startswith("-")}
+    commands = {name for name in listed(RUST_TOOL) if not name.startswith("-")}
     assert len(commands) == 12
-    assert listed(REFERENCE_TOOL) == listed(DAEMON_TOOL) | {"--version"}
+    assert listed(PYTHON_TOOL) == listed(RUST_TOOL) | {"--version"}
     for name in commands:
-        assert listed(DAEMON_TOOL, name) == listed(REFERENCE_TOOL, name)
-    assert alike(DAEMON_TOOL, "--version") == alike(REFERENCE_TOOL, "--version")
+        assert listed(RUST_TOOL, name) == listed(PYTHON_TOOL, name)
+    assert alike(RUST_TOOL, "--version") == alike(PYTHON_TOOL, "--version")
 
 
 @pytest.mark.parametrize(
@@ -261,9 +262,9 @@ def test_both_tools_have_the_same_commands_and_flags() -> None:
         ({"TICKETING_ADMIN_SECRET": 20 * "s"}, "--address a.invalid:1", "without TLS, others"),
     ],
 )
-@pytest.mark.parametrize("name_of_tool", [DAEMON_TOOL, REFERENCE_TOOL])
+@pytest.mark.parametrize("chosen", [RUST_TOOL, PYTHON_TOOL], ids=lambda tool: tool.name)
 def test_both_tools_check_their_variables(
-    name_of_tool: str,
+    chosen: Tool,
     variables: dict[str, str],
     words: str,
     cause: str,
@@ -271,7 +272,7 @@ def test_both_tools_check_their_variables(
 ) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    code, _, said = alike(name_of_tool, "status", *words.split())
+    code, _, said = alike(chosen, "status", *words.split())
     assert (code, cause in said, "long enough" in said) == (2, True, False)
 
 
@@ -281,6 +282,6 @@ def test_both_tools_find_a_directory_that_an_env_file_has_misnamed(
 ) -> None:
     unpack("0985f19c/durable", tmp_path / stray)
     words = ("restore", "--snapshot", BACKUP, "--data-dir", str(tmp_path / "data"))
-    ours, theirs = (alike(tool, *words) for tool in (DAEMON_TOOL, REFERENCE_TOOL))
+    ours, theirs = (alike(tool, *words) for tool in (RUST_TOOL, PYTHON_TOOL))
     assert ours[0] == theirs[0] == 2
     assert ours[2].partition("try: ")[2] == theirs[2].partition("try: ")[2] != ""

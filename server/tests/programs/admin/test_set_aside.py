@@ -11,11 +11,9 @@ import ticketing.sync
 from ticketing_server.admin.cli.errors import DIRECTORY, USAGE
 
 from tests.programs.admin.stored import BACKUP, files, unpack
-from tests.programs.admin_tool import from_json, output, refusal
-from tests.programs.marks import both_tools, starts_none
+from tests.programs.admin_tool import Tool
 from tests.programs.servers import Server
 
-pytestmark = both_tools
 MARK = "snapshot-setting-aside"
 
 
@@ -29,67 +27,73 @@ def words(data: Path) -> tuple[str, ...]:
 
 
 @pytest.mark.slow
-def test_a_server_starts_empty_and_the_old_files_stay_usable(tmp_path: Path) -> None:
+def test_a_server_starts_empty_and_the_old_files_stay_usable(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     def is_held(path: Path) -> bool:
-        with Server(data_dir=str(path)) as server, ticketing.sync.connect(server.url) as client:
-            assert "is in use by another process" in refusal(DIRECTORY, *words(path))
+        with (
+            Server(program, data_dir=str(path)) as server,
+            ticketing.sync.connect(server.url) as client,
+        ):
+            assert "is in use by another process" in tool.refusal(DIRECTORY, *words(path))
             ticket = client.try_acquire("key", lease=600)
             return ticket is None or not ticket.hand_over()
 
     data = tmp_path / "data"
     assert [is_held(data), is_held(data)] == [False, True]
-    output(*words(data))
+    tool.output(*words(data))
     assert not is_held(data)
     assert is_held(data / "set-aside/1")
-    assert "directly above" in refusal(DIRECTORY, *words(tmp_path))
+    assert "directly above" in tool.refusal(DIRECTORY, *words(tmp_path))
 
 
-@starts_none
-def test_only_yes_moves_the_files_and_each_run_has_its_own_folder(data: Path) -> None:
+def test_only_yes_moves_the_files_and_each_run_has_its_own_folder(tool: Tool, data: Path) -> None:
     (data / "identity").write_text("damaged")
     (data / "lost+found").mkdir()
     before = files(data)
-    said = refusal(USAGE, *words(data)[:-1])
+    said = tool.refusal(USAGE, *words(data)[:-1])
     assert said.startswith(f"{len(before) - 1} files would move to {str(data / 'set-aside/1')!r}")
     assert files(data) == before
 
     del before["lock"]
-    moved = from_json(*words(data))
+    moved = tool.from_json(*words(data))
     assert moved == {"moved_to": str(data / "set-aside/1"), "files": sorted(before)}
     assert sorted(path.name for path in data.iterdir()) == ["lock", "lost+found", "set-aside"]
-    assert from_json(*words(data)) == {"moved_to": None, "files": []}
-    output("restore", "--snapshot", BACKUP, "--data-dir", str(data))
-    assert output(*words(data)).endswith(f" files to {data}/set-aside/2\n")
+    assert tool.from_json(*words(data)) == {"moved_to": None, "files": []}
+    tool.output("restore", "--snapshot", BACKUP, "--data-dir", str(data))
+    assert tool.output(*words(data)).endswith(f" files to {data}/set-aside/2\n")
     assert files(data / "set-aside/1") == before
 
 
-@starts_none
-def test_a_wrong_path_is_left_alone(tmp_path: Path) -> None:
-    assert output(*words(tmp_path / "absent")).startswith("nothing to set aside: ")
+def test_a_wrong_path_is_left_alone(tool: Tool, tmp_path: Path) -> None:
+    assert tool.output(*words(tmp_path / "absent")).startswith("nothing to set aside: ")
     (tmp_path / "notes").touch()
-    assert "is not a data directory" in refusal(DIRECTORY, *words(tmp_path))
+    assert "is not a data directory" in tool.refusal(DIRECTORY, *words(tmp_path))
     assert [path.name for path in tmp_path.iterdir()] == ["notes"]
 
 
-@starts_none
-def test_nothing_is_overwritten_or_moved_through_a_link(data: Path, tmp_path: Path) -> None:
+def test_nothing_is_overwritten_or_moved_through_a_link(
+    tool: Tool, data: Path, tmp_path: Path
+) -> None:
     (data / "set-aside").symlink_to(tmp_path)
-    assert "is a link or a file" in refusal(DIRECTORY, *words(data))
+    assert "is a link or a file" in tool.refusal(DIRECTORY, *words(data))
     (data / "set-aside").unlink()
     unpack("0985f19c/cluster/0", data / "set-aside/1")
     (data / MARK).touch()
     before = files(data)
-    assert "already has a file 'identity'" in refusal(DIRECTORY, *words(data))
+    assert "already has a file 'identity'" in tool.refusal(DIRECTORY, *words(data))
     assert files(data) == before
 
 
 @pytest.mark.slow
-def test_a_half_moved_directory_is_refused_with_the_command_that_finishes(data: Path) -> None:
+def test_a_half_moved_directory_is_refused_with_the_command_that_finishes(
+    program: list[str], tool: Tool, data: Path
+) -> None:
     (data / MARK).touch()
     (data / "set-aside/1").mkdir(parents=True)
     (data / "identity").rename(data / "set-aside/1/identity")
     for command in (["recover", "--yes"], ["grow"], ["restore", "--snapshot", BACKUP]):
-        assert "was interrupted" in refusal(DIRECTORY, *command, "--data-dir", str(data))
-    hint = Server(data_dir=str(data)).refusal().partition("To finish, run: ")[2]
+        assert "was interrupted" in tool.refusal(DIRECTORY, *command, "--data-dir", str(data))
+    hint = Server(program, data_dir=str(data)).refusal().partition("To finish, run: ")[2]
     subprocess.run(shlex.split(hint), check=True)
     assert sorted(path.name for path in data.iterdir()) == ["lock", "set-aside"]

@@ -17,24 +17,22 @@ from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import eventually
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import output, refusal
+from tests.programs.admin_tool import Tool
 from tests.programs.console.test_actions import SECRET, post
 from tests.programs.console.test_data import get
-from tests.programs.marks import both_tools
 from tests.programs.servers import ADMIN, CONSOLE, Server, gauge
 
-pytestmark = both_tools
 READERS = 45
 
 
 @pytest.fixture
 def server(
-    mode: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    program: list[str], mode: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Server]:
     (secret := tmp_path / "admin").write_text(SECRET)
     secret.chmod(0o600)
     with Server(
-        admin_secret_file=str(secret), keepalive="1h", **ADMIN, **CONSOLE, **mode
+        program, admin_secret_file=str(secret), keepalive="1h", **ADMIN, **CONSOLE, **mode
     ) as running:
         monkeypatch.setenv("TICKETING_ADMIN_ADDRESS", running.values("admin-listen")[0])
         monkeypatch.setenv("TICKETING_ADMIN_SECRET", SECRET)
@@ -73,7 +71,7 @@ def limits(items: list[dict[str, Any]]) -> list[tuple[int | None, bool]]:
 
 
 @pytest.mark.parametrize("size", [1, 4, 100])
-def test_pages_list_every_holder_once(tokens: dict[str, list[int]], size: int) -> None:
+def test_pages_list_every_holder_once(tool: Tool, tokens: dict[str, list[int]], size: int) -> None:
     for words, expected in (
         ((), sorted(token for held in tokens.values() for token in held)),
         (("--key", "converter"), tokens["converter"]),
@@ -81,7 +79,7 @@ def test_pages_list_every_holder_once(tokens: dict[str, list[int]], size: int) -
         listed, after = [], "0"
         while after is not None:
             asked = ("tickets", "--json", "--limit", str(size), "--after", after, *words)
-            page = json.loads(output(*asked))
+            page = json.loads(tool.output(*asked))
             assert 1 <= len(page["tickets"]) <= size
             listed += [int(ticket["token"]) for ticket in page["tickets"]]
             after = page["next_after"]
@@ -89,13 +87,13 @@ def test_pages_list_every_holder_once(tokens: dict[str, list[int]], size: int) -
 
 
 @pytest.mark.usefixtures("tokens")
-def test_the_command_shows_limits_only_for_shared_keys() -> None:
-    assert "LIMIT" not in output("tickets", "--key", "a")
-    assert re.search(r"請求 サービス;python.* shared  catalog\n$", output("tickets"))
-    assert re.findall(r"(\w+) +catalog$", output("waiters"), re.MULTILINE) == ["1", "7"]
-    held = json.loads(output("tickets", "--json", "--limit", "3"))["tickets"]
+def test_the_command_shows_limits_only_for_shared_keys(tool: Tool) -> None:
+    assert "LIMIT" not in tool.output("tickets", "--key", "a")
+    assert re.search(r"請求 サービス;python.* shared  catalog\n$", tool.output("tickets"))
+    assert re.findall(r"(\w+) +catalog$", tool.output("waiters"), re.MULTILINE) == ["1", "7"]
+    held = json.loads(tool.output("tickets", "--json", "--limit", "3"))["tickets"]
     assert limits(held) == [(1, False), (None, True), (5, False)]
-    status = output("status")
+    status = tool.output("status")
     assert re.search(
         rf"^tickets +{READERS + 7}, of which {READERS + 3} are shared$", status, re.MULTILINE
     )
@@ -120,15 +118,17 @@ def test_the_console_pages_a_keys_holders(server: Server, tokens: dict[str, list
     assert [row["key"] for row in found] == ["catalog"]
 
 
-def test_a_forced_release_ends_one_holder(server: Server, tokens: dict[str, list[int]]) -> None:
+def test_a_forced_release_ends_one_holder(
+    tool: Tool, server: Server, tokens: dict[str, list[int]]
+) -> None:
     first, second, third = tokens["converter"]
-    alone = refusal(REFUSED, "force-release", "converter", "0")
+    alone = tool.refusal(REFUSED, "force-release", "converter", "0")
     assert "has 3 holders, so give the token of the one to release" in alone
     assert post(server, "release", key="converter", reason="r")[1].startswith("Give the ticket's")
     for token in (first + 1, -1, 2**70):
         status, text = post(server, "release", key="converter", token=token, reason="r")
         assert status == 404
         assert f"has 3 holders, but none with token {token}" in text
-    assert str(second) in output("force-release", "converter", str(second))
+    assert str(second) in tool.output("force-release", "converter", str(second))
     assert post(server, "release", key="converter", token=third, reason="r")[0] == 200
     assert [one["token"] for one in get(server, "key", key="converter")["holders"]] == [str(first)]

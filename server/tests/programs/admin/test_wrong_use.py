@@ -9,36 +9,34 @@ from pathlib import Path
 import pytest
 from ticketing_server.admin.cli.errors import DIRECTORY, NO_ANSWER, USAGE
 
-from tests.programs.admin_tool import admin, in_hints, refusal, tool_name
-from tests.programs.marks import both_tools, only_reference_tool, starts_none
-
-pytestmark = [both_tools, starts_none]
+from tests.programs.admin_tool import PYTHON_TOOL, Tool
+from tests.programs.marks import only_python
 
 
-def test_wrong_words_are_one_line() -> None:
-    assert refusal(USAGE).startswith("the following arguments are required: COMMAND; try:")
-    assert "invalid choice: 'statu'" in refusal(USAGE, "statu")
-    assert refusal(USAGE, "force-release", "k", "-5").endswith(
-        f"; try: {in_hints()} force-release --help"
+def test_wrong_words_are_one_line(tool: Tool) -> None:
+    assert tool.refusal(USAGE).startswith("the following arguments are required: COMMAND; try:")
+    assert "invalid choice: 'statu'" in tool.refusal(USAGE, "statu")
+    assert tool.refusal(USAGE, "force-release", "k", "-5").endswith(
+        f"; try: {tool.in_hints()} force-release --help"
     )
-    assert refusal(USAGE, "status", "--timeout", "soon") == (
+    assert tool.refusal(USAGE, "status", "--timeout", "soon") == (
         "argument --timeout: must be a duration with its unit (ms, s, m, h, d) (got 'soon'); try:"
-        f" {in_hints()} status --help"
+        f" {tool.in_hints()} status --help"
     )
-    assert "(got 'here': " in refusal(USAGE, "status", "--address", "here")
+    assert "(got 'here': " in tool.refusal(USAGE, "status", "--address", "here")
 
 
-def test_a_server_that_does_not_answer_is_given_up() -> None:
+def test_a_server_that_does_not_answer_is_given_up(tool: Tool) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         where = f"127.0.0.1:{silent.getsockname()[1]}"
-        text = refusal(NO_ANSWER, "status", "--address", where, "--timeout", "200ms")
+        text = tool.refusal(NO_ANSWER, "status", "--address", where, "--timeout", "200ms")
         assert text == (
             f"{where} did not answer within 0.2 s; the server may be suspended or busy; try:"
             " --timeout 60s"
         )
 
 
-@only_reference_tool("Its server speaks gRPC. test_transports.py has one that speaks Connect.")
+@only_python("Its server speaks gRPC. test_transports.py has one that speaks Connect.")
 def test_a_server_that_dies_during_a_call() -> None:
     def die_after_the_request(listener: socket.socket) -> None:
         with listener:
@@ -54,15 +52,15 @@ def test_a_server_that_dies_during_a_call() -> None:
     where = f"127.0.0.1:{listener.getsockname()[1]}"
     dying = threading.Thread(target=die_after_the_request, args=(listener,), daemon=True)
     dying.start()
-    assert refusal(NO_ANSWER, "drain", "--address", where) == (
+    assert PYTHON_TOOL.refusal(NO_ANSWER, "drain", "--address", where) == (
         f"{where} went away before it finished answering, so the command may or may not have"
         " taken effect; check the server's log"
     )
     dying.join()
 
 
-def test_an_empty_prefix_is_refused() -> None:
-    assert "1 to 128 bytes of a key" in refusal(USAGE, "release-prefix", "", "--yes")
+def test_an_empty_prefix_is_refused(tool: Tool) -> None:
+    assert "1 to 128 bytes of a key" in tool.refusal(USAGE, "release-prefix", "", "--yes")
 
 
 @pytest.mark.parametrize(
@@ -74,26 +72,33 @@ def test_an_empty_prefix_is_refused() -> None:
     ],
 )
 def test_grow_refuses_bad_input_and_touches_nothing(
-    words: list[str], code: int, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tool: Tool,
+    words: list[str],
+    code: int,
+    said: str,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
-    assert admin(["grow", "--data-dir", str(tmp_path), *words]) == code
+    assert tool.run(["grow", "--data-dir", str(tmp_path), *words]) == code
     assert said in capsys.readouterr().err
     assert not any(tmp_path.iterdir())
 
 
-def test_tokens_must_still_fit_a_signed_column(capsys: pytest.CaptureFixture[str]) -> None:
-    assert admin(["recover", "--data-dir", "d", "--tokens-above", str((1 << 63) - 1)]) == 2
+def test_tokens_must_still_fit_a_signed_column(
+    tool: Tool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert tool.run(["recover", "--data-dir", "d", "--tokens-above", str((1 << 63) - 1)]) == 2
     assert "--tokens-above: must be a token from 0 to" in capsys.readouterr().err
 
 
-def test_what_is_no_backup_is_refused(tmp_path: Path) -> None:
+def test_what_is_no_backup_is_refused(tool: Tool, tmp_path: Path) -> None:
     path, to = tmp_path / "backup", str(tmp_path / "to")
     words = ("restore", "--snapshot", str(path), "--data-dir", to)
-    beginning = f"--snapshot must be a file from `{tool_name()} snapshot` (got {str(path)!a}"
-    missing = refusal(USAGE, *words)
+    beginning = f"--snapshot must be a file from `{tool.name} snapshot` (got {str(path)!a}"
+    missing = tool.refusal(USAGE, *words)
     assert missing == f"--snapshot: {str(path)!a} can't be read: No such file or directory"
     path.write_bytes(b"something else")
-    other = refusal(DIRECTORY, *words)
+    other = tool.refusal(DIRECTORY, *words)
     assert other.startswith(beginning)
     assert other.endswith("header doesn't match)")
     assert not Path(to).exists()

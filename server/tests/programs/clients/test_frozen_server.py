@@ -28,16 +28,20 @@ STOP_S = 11
 
 
 @pytest.mark.parametrize("kind", ["plain", "tls", "durable"])
-def test_only_the_silent_client_is_closed(kind: str, stack: ExitStack, tmp_path: Path) -> None:
+def test_only_the_silent_client_is_closed(
+    program: list[str], kind: str, stack: ExitStack, tmp_path: Path
+) -> None:
     """REQ-SILENCE-CLOSE, REQ-HELLO-TIMEOUT"""
     settings = {"data_dir": str(tmp_path / "data")} if kind == "durable" else {}
-    freeze(stack, tmp_path, has_tls=kind == "tls", **settings)
+    freeze(program, stack, tmp_path, has_tls=kind == "tls", **settings)
 
 
 @only_python("ticketingd has one event loop.")
 @pytest.mark.parametrize("has_tls", [False, True])
-def test_on_asyncios_loop_too(has_tls: bool, stack: ExitStack, tmp_path: Path) -> None:
-    freeze(stack, tmp_path, has_tls=has_tls, loop="asyncio")
+def test_on_asyncios_loop_too(
+    program: list[str], has_tls: bool, stack: ExitStack, tmp_path: Path
+) -> None:
+    freeze(program, stack, tmp_path, has_tls=has_tls, loop="asyncio")
 
 
 def answers_keep_alive(clients: list[PlainClient]) -> bool:
@@ -49,12 +53,14 @@ def keep_alive(clients: list[PlainClient]) -> None:
         client.socket.sendall(KEEP_ALIVE)
 
 
-def freeze(stack: ExitStack, folder: Path, *, has_tls: bool, **settings: str) -> None:
+def freeze(
+    program: list[str], stack: ExitStack, folder: Path, *, has_tls: bool, **settings: str
+) -> None:
     files = make_certificates(folder)
     trust = trusting(files.ca) if has_tls else None
     if has_tls:
         settings |= {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
-    server = stack.enter_context(Server(keepalive="3s", **settings))
+    server = stack.enter_context(Server(program, keepalive="3s", **settings))
     crowd = []
     for number in range(1, CROWD + 2):
         crowd.append(stack.enter_context(PlainClient(server.address, tls=trust, client_id=number)))

@@ -37,7 +37,7 @@ def test_clients_that_never_read_are_closed_and_a_holder_is_not(
         tls = ssl.create_default_context(cafile=files.ca)
     if program == PYTHON:
         flags["loop"] = loop
-    with Server(**flags) as server, ExitStack() as stack:
+    with Server(program, **flags) as server, ExitStack() as stack:
 
         def connect(client_id: int) -> PlainClient:
             label = "l" * c.LABEL_BYTES_MAX

@@ -43,7 +43,7 @@ Connect = Callable[[Server], PlainClient]
 def start(program: list[str], stack: ExitStack) -> Start:
     def start(before: tuple[str, ...] = (), **settings: str) -> Server:
         command = PYTHON if "engine" in settings else [*before, *program]
-        return stack.enter_context(Server(program=command, keepalive="1h", **settings))
+        return stack.enter_context(Server(command, keepalive="1h", **settings))
 
     return start
 
@@ -158,7 +158,7 @@ def test_clients_that_never_read_are_closed(start: Start, connect: Connect) -> N
 
 
 def check(program: list[str], words: str, before: tuple[str, ...] = ()) -> str:
-    done = run("--listen=127.0.0.1:0", *words.split(), program=[*before, *program])
+    done = run([*before, *program], "--listen=127.0.0.1:0", *words.split())
     return done.stdout + done.stderr
 
 

@@ -25,17 +25,19 @@ def age_s(server: Server) -> float:
     return gauge(server, "oldest_ticket_age_seconds")
 
 
-def test_the_age_counts_from_the_grant_of_the_oldest_ticket(mode: dict[str, str]) -> None:
-    check_age(**mode)
+def test_the_age_counts_from_the_grant_of_the_oldest_ticket(
+    program: list[str], mode: dict[str, str]
+) -> None:
+    check_age(program, **mode)
 
 
 @only_python("ticketingd has one lock table.")
-def test_the_python_table_agrees() -> None:
-    check_age(engine="python")
+def test_the_python_table_agrees(program: list[str]) -> None:
+    check_age(program, engine="python")
 
 
-def check_age(**settings: str) -> None:
-    with Server(**settings) as server, ticketing.sync.connect(server.url) as client:
+def check_age(program: list[str], **settings: str) -> None:
+    with Server(program, **settings) as server, ticketing.sync.connect(server.url) as client:
         assert age_s(server) == 0
         old = client.acquire("old")
         time.sleep(HELD_S)
@@ -49,10 +51,12 @@ def check_age(**settings: str) -> None:
         assert age_s(server) == 0
 
 
-def test_the_age_survives_a_restart_without_the_downtime(tmp_path: Path) -> None:
+def test_the_age_survives_a_restart_without_the_downtime(
+    program: list[str], tmp_path: Path
+) -> None:
     listen = f"127.0.0.1:{free_ports(1)[0]}"
     with (
-        durable(tmp_path, listen=listen) as server,
+        durable(program, tmp_path, listen=listen) as server,
         ticketing.sync.connect(server.url, lease=600.0) as client,
     ):
         asked_s = time.monotonic()
@@ -66,8 +70,11 @@ def test_the_age_survives_a_restart_without_the_downtime(tmp_path: Path) -> None
         assert HELD_S <= age_s(server) <= time.monotonic() - asked_s - HELD_S
 
 
-def test_the_age_survives_a_failover() -> None:
-    with running_cluster() as cluster, ticketing.sync.connect(cluster.url, lease=600.0) as client:
+def test_the_age_survives_a_failover(program: list[str]) -> None:
+    with (
+        running_cluster(program) as cluster,
+        ticketing.sync.connect(cluster.url, lease=600.0) as client,
+    ):
         ticket = client.acquire("key")
         time.sleep(HELD_S)
         ticket.extend(600.0)

@@ -21,7 +21,7 @@ from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
 from tests.programs.marks import only_python
 from tests.programs.servers import CONSOLE, PYTHON, Server, gauge
-from tests.programs.settings.comparing import load
+from tests.programs.settings.comparing import compares_settings, load
 
 A, B, OPS = "the-secret-of-team-a", "the-secret-of-team-b", "the-secret-of-operators"
 NEW = "the-secret-of-a-new-team"
@@ -49,7 +49,7 @@ def server(mode: dict[str, str], program: list[str], tmp_path: Path) -> Iterator
     flags = write(tmp_path, secret_file=SECRETS, access_file=RULES)
     if program == PYTHON:
         flags["listen_v3"] = "127.0.0.1:0"
-    with Server(**flags, **mode) as running:
+    with Server(program, **flags, **mode) as running:
         yield running
 
 
@@ -133,8 +133,10 @@ def test_a_reload_ends_the_connections_whose_rule_changed(server: Server, tmp_pa
 
 
 @pytest.mark.parametrize("rules", ["a a/ b/\n", "", None])
-def test_a_broken_access_file_keeps_the_old_rules(rules: str | None, tmp_path: Path) -> None:
-    with Server(**write(tmp_path, secret_file=SECRETS, access_file=RULES)) as server:
+def test_a_broken_access_file_keeps_the_old_rules(
+    program: list[str], rules: str | None, tmp_path: Path
+) -> None:
+    with Server(program, **write(tmp_path, secret_file=SECRETS, access_file=RULES)) as server:
         write(tmp_path, secret_file=f"b {B}\n", access_file=rules or "")
         if rules is None:
             (tmp_path / "access_file").unlink()
@@ -145,8 +147,10 @@ def test_a_broken_access_file_keeps_the_old_rules(rules: str | None, tmp_path: P
             assert forbidden(client.read_frame()).endswith(" b/")
 
 
-def test_the_secret_from_the_environment_is_called_default(tmp_path: Path) -> None:
-    with Server(A, **write(tmp_path, access_file="default a/")) as server:
+def test_the_secret_from_the_environment_is_called_default(
+    program: list[str], tmp_path: Path
+) -> None:
+    with Server(program, A, **write(tmp_path, access_file="default a/")) as server:
         write(tmp_path, access_file="default b/")
         server.reload()
         with PlainClient(server.address, A) as client:
@@ -154,6 +158,7 @@ def test_the_secret_from_the_environment_is_called_default(tmp_path: Path) -> No
             assert forbidden(client.read_frame()).endswith(" b/")
 
 
+@compares_settings
 @pytest.mark.parametrize(
     ("files", "text"),
     [
@@ -175,6 +180,7 @@ def test_files_that_would_open_too_much_are_refused_at_the_start(
     assert "the-secret" not in str(caught.value)
 
 
+@compares_settings
 def test_an_access_file_needs_secrets_and_may_name_more(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="but the server has none"):
         loaded(tmp_path, access_file=RULES)
@@ -194,10 +200,12 @@ def is_let_in(server: Server, setting: str, secret: str) -> bool:
 
 
 @pytest.mark.parametrize("setting", ["http_token_file", "admin_secret_file"])
-def test_no_reload_lets_a_restricted_secret_open_more(setting: str, tmp_path: Path) -> None:
+def test_no_reload_lets_a_restricted_secret_open_more(
+    program: list[str], setting: str, tmp_path: Path
+) -> None:
     """REQ-ACCESS-ELSEWHERE"""
     flags = write(tmp_path, secret_file=SECRETS, access_file=RULES, **{setting: OPS})
-    with Server(**flags, **CONSOLE) as server:
+    with Server(program, **flags, **CONSOLE) as server:
         write(tmp_path, **{setting: A})
         server.reload()
         assert [is_let_in(server, setting, secret) for secret in (A, OPS)] == [False, True]
@@ -206,15 +214,18 @@ def test_no_reload_lets_a_restricted_secret_open_more(setting: str, tmp_path: Pa
         server.logs("'ops' is restricted, but would also open")
 
 
-def test_a_refused_rule_does_not_keep_a_removed_admin_secret(tmp_path: Path) -> None:
+def test_a_refused_rule_does_not_keep_a_removed_admin_secret(
+    program: list[str], tmp_path: Path
+) -> None:
     admins = f"ops {OPS}\nleaked {NEW}\n"
     flags = write(tmp_path, secret_file=SECRETS, access_file=RULES, admin_secret_file=admins)
-    with Server(**flags, **CONSOLE) as server:
+    with Server(program, **flags, **CONSOLE) as server:
         write(tmp_path, access_file=RULES.replace("ops *", "ops o/"), admin_secret_file=OPS)
         server.reload()
         assert [is_let_in(server, "admin", secret) for secret in (NEW, OPS)] == [False, True]
 
 
+@compares_settings
 @pytest.mark.parametrize(
     ("flags", "warned"),
     [

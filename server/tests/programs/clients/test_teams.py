@@ -94,7 +94,7 @@ def start(
 ) -> Start:
     def launch(**settings: str) -> Server:
         if request.param == "cluster":
-            cluster = stack.enter_context(running_cluster(**settings))
+            cluster = stack.enter_context(running_cluster(program, **settings))
             return cluster.nodes[cluster.leader(unanimous=True)]
         if request.param == "durable":
             settings["data_dir"] = str(tmp_path / "data")
@@ -105,7 +105,7 @@ def start(
             settings["engine"] = "native"
         elif program == PYTHON:
             settings["engine"] = "python"
-        return stack.enter_context(Server(**settings))
+        return stack.enter_context(Server(program, **settings))
 
     return lambda **more: Teams(launch(**files(tmp_path) | more), tmp_path, stack)
 

@@ -31,7 +31,7 @@ def test_a_follower_that_is_far_behind_catches_up(
     leads: str, follows: str, source: str, program: list[str], tmp_path: Path
 ) -> None:
     programs = {"native": program, "python": PYTHON}
-    with Cluster(tmp_path, admin_listen="127.0.0.1:0") as cluster:
+    with Cluster(program, tmp_path, admin_listen="127.0.0.1:0") as cluster:
         *others, follower = cluster.nodes
         for node in cluster.nodes:
             node.program = programs[follows if node is follower else leads]

@@ -20,9 +20,9 @@ pytestmark = pytest.mark.slow_in_python
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
+def cluster(program: list[str], tmp_path: Path) -> Iterator[Cluster]:
     """A running cluster, and a copy of the directory of slot 0."""
-    with Cluster(tmp_path) as made:
+    with Cluster(program, tmp_path) as made:
         made.launch(0, 1, 2)
         made.leading()
         made.stop(0)
@@ -99,9 +99,11 @@ def test_the_slot_is_then_replaced_as_usual(cluster: Cluster) -> None:
     assert answer(cluster.leading(), b"other") == c.REPLY_GRANTED
 
 
-def test_a_restart_that_leaves_its_connections_open_is_no_copy(tmp_path: Path) -> None:
+def test_a_restart_that_leaves_its_connections_open_is_no_copy(
+    program: list[str], tmp_path: Path
+) -> None:
     """The peers see no end of the old connections, as when a machine loses power."""
-    with LinkedCluster(tmp_path) as cluster:
+    with LinkedCluster(program, tmp_path) as cluster:
         cluster.launch(0, 1, 2)
         cluster.leading()
         cluster.hides_hang_ups_of = 0

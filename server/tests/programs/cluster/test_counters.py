@@ -47,17 +47,19 @@ def expect_one_lease(server: Server) -> None:
     assert (gauge(server, LEASE_OVER), gauge(server, "grants_total")) == (1, 2)
 
 
-def test_a_restart_counts_no_event_again(tmp_path: Path) -> None:
+def test_a_restart_counts_no_event_again(program: list[str], tmp_path: Path) -> None:
     for tickets, key in enumerate([b"before", b"after"]):
-        with durable(tmp_path, failover_grace="0s") as server:
+        with durable(program, tmp_path, failover_grace="0s") as server:
             eventually(lambda n=tickets: gauge(server, "tickets") == n, "the log is replayed")
             assert counted(server) == {}
             outwait_a_lease(server, key)
             expect_one_lease(server)
 
 
-def test_a_follower_counts_nothing_from_before_its_start(tmp_path: Path) -> None:
-    with Cluster(tmp_path, 3, "", failover_grace="0s") as cluster:
+def test_a_follower_counts_nothing_from_before_its_start(
+    program: list[str], tmp_path: Path
+) -> None:
+    with Cluster(program, tmp_path, 3, "", failover_grace="0s") as cluster:
         cluster.start()
         leader = cluster.leading()
         slot = (cluster.nodes.index(leader) + 1) % 3
@@ -74,8 +76,8 @@ def test_a_follower_counts_nothing_from_before_its_start(tmp_path: Path) -> None
         expect_one_lease(follower)
 
 
-def test_no_counter_falls_when_a_snapshot_is_installed(tmp_path: Path) -> None:
-    with Cluster(tmp_path, 3, "", failover_grace="0s", **ADMIN) as cluster:
+def test_no_counter_falls_when_a_snapshot_is_installed(program: list[str], tmp_path: Path) -> None:
+    with Cluster(program, tmp_path, 3, "", failover_grace="0s", **ADMIN) as cluster:
         cluster.start()
         leader = cluster.leading()
         follower = cluster.nodes[cluster.nodes.index(leader) - 1]
@@ -97,8 +99,10 @@ def test_no_counter_falls_when_a_snapshot_is_installed(tmp_path: Path) -> None:
         eventually(lambda: gauge(follower, LEASE_OVER) == 2, "it counts on")
 
 
-def test_a_relayed_client_is_no_welcome_of_the_leader(stack: ExitStack, tmp_path: Path) -> None:
-    nodes = Relayed(stack, tmp_path)
+def test_a_relayed_client_is_no_welcome_of_the_leader(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    nodes = Relayed(program, stack, tmp_path)
     before = gauge(nodes.leader, "leader_welcomes_total")
     nodes.connect()
     assert gauge(nodes.leader, "leader_welcomes_total") == before

@@ -22,8 +22,8 @@ SECRET = "0123456789abcdef0123456789abcdef"
 
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
-    with running_cluster(secret=SECRET) as running:
+def cluster(program: list[str]) -> Iterator[Cluster]:
+    with running_cluster(program, secret=SECRET) as running:
         wait_until_ready(*running.nodes)  # Two nodes can elect a leader before the third joins.
         yield running
 
@@ -146,14 +146,16 @@ def test_a_full_disk_gives_up_the_lead_and_loses_nothing(cluster: Cluster) -> No
         assert process.wait(WAIT_S) == 0
 
 
-def test_peers_speak_tls_and_take_only_certificates_of_their_authority(tmp_path: Path) -> None:
+def test_peers_speak_tls_and_take_only_certificates_of_their_authority(
+    program: list[str], tmp_path: Path
+) -> None:
     files = make_certificates(tmp_path)
     tls = {
         "peer_tls_cert": str(files.server_cert),
         "peer_tls_key": str(files.server_key),
         "peer_tls_ca": str(files.ca),
     }
-    with running_cluster(secret=SECRET, **tls) as cluster:
+    with running_cluster(program, secret=SECRET, **tls) as cluster:
         with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
             client.acquire("key").release()
         leader = cluster.leader()
@@ -178,10 +180,10 @@ def test_peers_speak_tls_and_take_only_certificates_of_their_authority(tmp_path:
         assert not hears_leader(cluster, slot)
 
 
-def test_the_cluster_secret_rotates_without_a_pause(tmp_path: Path) -> None:
+def test_the_cluster_secret_rotates_without_a_pause(program: list[str], tmp_path: Path) -> None:
     path = tmp_path / "cluster.secret"
     path.write_text("old the-first-cluster-secret\n")
-    with running_cluster(secret=SECRET, cluster_secret_file=str(path)) as cluster:
+    with running_cluster(program, secret=SECRET, cluster_secret_file=str(path)) as cluster:
         wait_until_ready(*cluster.nodes)
         before_logs = [len(node.log) for node in cluster.nodes]
         for lines in (

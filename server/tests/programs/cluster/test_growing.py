@@ -12,35 +12,33 @@ from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import admin
-from tests.programs.marks import both_tools
+from tests.programs.admin_tool import Tool
 from tests.programs.servers import Cluster, Server, node_settings
 
-pytestmark = both_tools
 SECRET = "0123456789abcdef0123456789abcdef"
 
 
 def test_a_grown_directory_keeps_tickets_and_queues_and_needs_no_grace(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    program: list[str], tool: Tool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = str(tmp_path)
     with (
-        Server(data_dir=path) as server,
+        Server(program, data_dir=path) as server,
         PlainClient(server.address) as holder,
         PlainClient(server.address, client_id=2) as waiter,
     ):
         token = holder.hold(b"held", lease_ms=600_000)
         waiter.acquire(b"held", wait_ms=600_000)
         waiter.hold(b"other", lease_ms=600_000)
-        assert admin(["grow", "--data-dir", path]) == 4
+        assert tool.run(["grow", "--data-dir", path]) == 4
         assert "in use" in capsys.readouterr().err
-    assert admin(["grow", "--data-dir", path, "--slot", "1"]) == 0
+    assert tool.run(["grow", "--data-dir", path, "--slot", "1"]) == 0
     assert "2 tickets and 1 waiters" in capsys.readouterr().out
-    assert admin(["grow", "--data-dir", path, "--slots", "5"]) == 4
+    assert tool.run(["grow", "--data-dir", path, "--slots", "5"]) == 4
     assert "already belongs to a cluster of 3" in capsys.readouterr().err
-    assert "belongs to a cluster of 3" in Server(data_dir=path).refusal()
+    assert "belongs to a cluster of 3" in Server(program, data_dir=path).refusal()
 
-    with Server(**node_settings(tmp_path)[1] | {"data_dir": path}) as node:
+    with Server(program, **node_settings(tmp_path)[1] | {"data_dir": path}) as node:
         wait_until_ready(node)
         with PlainClient(node.address, client_id=3) as client:
             assert client.hold(b"free") > token
@@ -49,16 +47,18 @@ def test_a_grown_directory_keeps_tickets_and_queues_and_needs_no_grace(
 
 
 @pytest.mark.slow
-def test_one_server_grows_to_three_moves_a_node_and_is_restored_as_five(tmp_path: Path) -> None:
+def test_one_server_grows_to_three_moves_a_node_and_is_restored_as_five(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     admin_address = f"unix:{tmp_path}/admin"
-    with Cluster(tmp_path, 3, SECRET) as cluster:
+    with Cluster(program, tmp_path, 3, SECRET) as cluster:
         first = str(tmp_path / "0")
         with ExitStack() as stack:
-            with Server(SECRET, data_dir=first, listen=cluster.addresses[0]):
+            with Server(program, SECRET, data_dir=first, listen=cluster.addresses[0]):
                 holder = stack.enter_context(ticketing.sync.connect(cluster.url, secret=SECRET))
                 held = holder.acquire("held", lease=600.0)
                 kept = holder.acquire("kept", lease=600.0)
-            assert admin(["grow", "--data-dir", first]) == 0
+            assert tool.run(["grow", "--data-dir", first]) == 0
             cluster.nodes[0].arguments = ["--admin-listen", admin_address]
             cluster.start()
             wait_until_ready(*cluster.nodes)
@@ -73,12 +73,12 @@ def test_one_server_grows_to_three_moves_a_node_and_is_restored_as_five(tmp_path
 
             move_last_node(cluster)
             backup = str(tmp_path / "backup")
-            assert admin(["--address", admin_address, "snapshot", backup]) == 0
+            assert tool.run(["--address", admin_address, "snapshot", backup]) == 0
 
     folder = tmp_path / "five"
     restore = ["restore", "--snapshot", backup, "--data-dir", str(folder / "0"), "--slots", "5"]
-    assert admin(restore) == 0
-    with Cluster(folder, 5, SECRET) as five:
+    assert tool.run(restore) == 0
+    with Cluster(program, folder, 5, SECRET) as five:
         five.start()
         wait_until_ready(*five.nodes)
         page = five.status(five.leader(WAIT_S))

@@ -30,14 +30,14 @@ LEADS = "\nticketing_raft_is_leader 1"
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticket(
-    size: int, tmp_path: Path
+    program: list[str], size: int, tmp_path: Path
 ) -> None:
     with ExitStack() as stack:
         if size == 1:
-            alone = Server(SECRET, data_dir=str(tmp_path / "data"))
+            alone = Server(program, SECRET, data_dir=str(tmp_path / "data"))
             nodes = [stack.enter_context(closing(alone))]
         else:
-            cluster = stack.enter_context(Cluster(tmp_path, size, SECRET))
+            cluster = stack.enter_context(Cluster(program, tmp_path, size, SECRET))
             nodes = cluster.nodes
         SystemFaults(tmp_path / "faults", *nodes).delay_syncs(2)
         start_together(nodes)
@@ -56,14 +56,14 @@ def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticke
             assert "slow_disk" in node.log
 
 
-def test_a_leader_whose_disk_hangs_gives_up_the_lead(tmp_path: Path) -> None:
+def test_a_leader_whose_disk_hangs_gives_up_the_lead(program: list[str], tmp_path: Path) -> None:
     def applied(slot: int) -> int:
         return state(cluster.nodes[slot])[0]
 
     def others_lead() -> bool:
         return any(LEADS in node.get("/metrics", WAIT_S) for node in others)
 
-    with Cluster(tmp_path) as cluster:
+    with Cluster(program, tmp_path) as cluster:
         disks = [SystemFaults(tmp_path / f"faults{n}", cluster.nodes[n]) for n in range(3)]
         cluster.start()
         wait_until_ready(*cluster.nodes)
@@ -87,10 +87,10 @@ def idle_connections(stack: ExitStack, address: tuple[str, int], count: int) -> 
     return [stack.enter_context(socket.create_connection(address, WAIT_S)) for _ in range(count)]
 
 
-def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(tmp_path: Path) -> None:
-    server = durable(
-        tmp_path, ["sh", "-c", f'ulimit -n {FILES} && exec "$@"', "sh", *Server.command()]
-    )
+def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(
+    program: list[str], tmp_path: Path
+) -> None:
+    server = durable(["sh", "-c", f'ulimit -n {FILES} && exec "$@"', "sh", *program], tmp_path)
     with server, ExitStack() as stack:
         client = stack.enter_context(ticketing.sync.connect(server.url))
         admitted = 0
@@ -111,9 +111,9 @@ def test_clients_leave_enough_descriptors_for_the_log_and_for_probes(tmp_path: P
         )
 
 
-def test_a_log_that_can_not_grow_names_the_cause(tmp_path: Path) -> None:
+def test_a_log_that_can_not_grow_names_the_cause(program: list[str], tmp_path: Path) -> None:
     with (
-        Server(data_dir=str(tmp_path)) as server,
+        Server(program, data_dir=str(tmp_path)) as server,
         PlainClient(server.address) as client,
     ):
         wait_until_ready(server)
@@ -133,9 +133,10 @@ def test_a_log_that_can_not_grow_names_the_cause(tmp_path: Path) -> None:
 
 
 def test_a_reverted_follower_exits_for_good_and_its_replacement_is_ready_once_it_votes(
+    program: list[str],
     tmp_path: Path,
 ) -> None:
-    with Cluster(tmp_path, 3, SECRET) as cluster:
+    with Cluster(program, tmp_path, 3, SECRET) as cluster:
         cluster.start()
         wait_until_ready(*cluster.nodes)
         with ticketing.sync.connect(cluster.url, secret=SECRET) as client:

@@ -13,7 +13,7 @@ from ticketing_server.admin.cli.errors import REFUSED
 from ticketing_server.raft.timing import Timing
 
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
-from tests.programs.admin_tool import at, from_json, give_lead, output, refusal
+from tests.programs.admin_tool import PYTHON_TOOL, at, give_lead
 from tests.programs.console.test_status_page import masked
 from tests.programs.marks import starts_both
 from tests.programs.servers import PYTHON, Cluster, Server, status
@@ -34,9 +34,9 @@ OLD_TABLE = [
 
 
 @pytest.fixture
-def mixed(tmp_path: Path) -> Iterator[Cluster]:
+def mixed(program: list[str], tmp_path: Path) -> Iterator[Cluster]:
     """A cluster that isn't started yet."""
-    with Cluster(tmp_path, admin_listen="127.0.0.1:0") as cluster:
+    with Cluster(program, tmp_path, admin_listen="127.0.0.1:0") as cluster:
         for node in cluster.nodes[REFERENCE:]:
             node.program = PYTHON
         yield cluster
@@ -57,7 +57,7 @@ def test_both_kinds_of_follower_show_the_same(mixed: Cluster) -> None:
 
     def have_stood_still() -> bool:
         pages[:] = [status(node) for node in followers]
-        statuses[:] = [from_json("status", *at(node)) for node in followers]
+        statuses[:] = [PYTHON_TOOL.from_json("status", *at(node)) for node in followers]
         applied = {shown["node"]["applied"] for shown in (*pages, status(mixed.nodes[OTHER]))}
         return len(applied) == 1
 
@@ -106,12 +106,12 @@ def test_the_leader_shows_a_node_that_is_down_and_its_successor(
         assert samples(node, "lag_entries")["2"] > 0
 
     def is_silent() -> bool:
-        member = from_json("status", *at(node))["members"][OTHER]
+        member = PYTHON_TOOL.from_json("status", *at(node))["members"][OTHER]
         return member["heard_ms_ago"] is None or member["heard_ms_ago"] > Timing().refusal_ns / 1e6
 
     eventually(is_silent, "the leader misses it")
     for slot in ("2", "3"):
-        text = refusal(REFUSED, "transfer", "--to", slot, *at(node))
+        text = PYTHON_TOOL.refusal(REFUSED, "transfer", "--to", slot, *at(node))
         assert text.startswith(f"slot {slot} can't become the leader now, because only a connected")
     mixed.wipe(OTHER)
     mixed.restart(OTHER)
@@ -122,11 +122,11 @@ def test_the_leader_shows_a_node_that_is_down_and_its_successor(
         (2, "learner", True),
     ]
     assert samples(node, "up") == {follower: 1, "2": 0}
-    assert refusal(REFUSED, "transfer", *at(mixed.nodes[OTHER])).startswith(
+    assert PYTHON_TOOL.refusal(REFUSED, "transfer", *at(mixed.nodes[OTHER])).startswith(
         "only the leader can transfer leadership, and this node is a learner; set --address"
     )
     eventually(lambda: " not_ready: this node is joining" in mixed.nodes[OTHER].log, "it says so")
-    output("transfer", "--reason", "why", *at(node))
+    PYTHON_TOOL.output("transfer", "--reason", "why", *at(node))
     eventually(lambda: re.search("call=transfer_lead .* slot=- reason=why\n", node.log), "logged")
 
 
@@ -155,8 +155,10 @@ def test_a_node_on_its_own_says_why_it_has_no_leader(mixed: Cluster, slot: int) 
         f" {1 - slot} and 2 are unreachable"
     )
     assert readiness(node) == status(node)["not_ready"] == reason
-    assert [m["kind"] for m in from_json("status", *at(node))["members"]] == ["vacant"] * 3
-    assert refusal(REFUSED, "force-release", "key", "1", *at(node)) == (
+    assert [m["kind"] for m in PYTHON_TOOL.from_json("status", *at(node))["members"]] == [
+        "vacant"
+    ] * 3
+    assert PYTHON_TOOL.refusal(REFUSED, "force-release", "key", "1", *at(node)) == (
         "only the leader can end tickets, and there is none now; try again in a second"
     )
     eventually(lambda: f" warning no_leader: {reason}\n" in node.log, "it is logged")

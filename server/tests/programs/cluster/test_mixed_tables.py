@@ -12,7 +12,7 @@ import ticketing.sync
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import admin
+from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.locks_in_use import locks_in_use
 from tests.programs.marks import only_python
 from tests.programs.servers import Server, running_cluster
@@ -36,12 +36,15 @@ def image_of(node: Server) -> tuple[bytes, int]:
     """Return a node's serialised state, and the index of the last log entry it covers."""
     with TemporaryDirectory() as folder:
         file = Path(folder, "snapshot")
-        assert admin(["snapshot", str(file), "--address", node.values("admin-listen")[0]]) == 0
+        assert (
+            PYTHON_TOOL.run(["snapshot", str(file), "--address", node.values("admin-listen")[0]])
+            == 0
+        )
         meta, image = snapshot_file.decode(file.read_bytes())
     return image, meta.index
 
 
-def test_it_serves_while_leaders_are_killed_and_ends_with_equal_images() -> None:
+def test_it_serves_while_leaders_are_killed_and_ends_with_equal_images(program: list[str]) -> None:
     """A mixed cluster keeps serving clients while its leaders are repeatedly killed.
 
     All nodes must end up in the same state. Each killed leader restarts with whichever lock table
@@ -52,7 +55,7 @@ def test_it_serves_while_leaders_are_killed_and_ends_with_equal_images() -> None
     engines = ["python"] * 3
     killed: list[str] = []
     with (
-        running_cluster(engine="python", admin_listen="127.0.0.1:0") as cluster,
+        running_cluster(program, engine="python", admin_listen="127.0.0.1:0") as cluster,
         locks_in_use(cluster.url, {"held": "holder"}, [("waiter", "held")]),
         ThreadPoolExecutor(WORKERS) as pool,
     ):

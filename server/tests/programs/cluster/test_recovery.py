@@ -12,10 +12,9 @@ from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import eventually
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import admin, back_up
+from tests.programs.admin_tool import Tool, back_up
 from tests.programs.durable.test_lost_data import extend
 from tests.programs.durable_servers import answer, write_lone_voter
-from tests.programs.marks import both_tools
 from tests.programs.servers import Cluster, Server, status
 
 FAR_TOKEN = 5_000_000_000_000_000_000
@@ -24,7 +23,7 @@ FAR_TOKEN = 5_000_000_000_000_000_000
 @pytest.fixture(scope="module")
 def lost(program: list[str], tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directories and a backup of a stopped cluster."""
-    with Cluster(folder := tmp_path_factory.mktemp("lost")) as cluster:
+    with Cluster(program, folder := tmp_path_factory.mktemp("lost")) as cluster:
         cluster.launch(0, 1, 2, admin_listen="127.0.0.1:0")
         with PlainClient(cluster.leading().address) as client:
             (folder / "token").write_text(str(client.hold(b"old", lease_ms=3_600_000)))
@@ -35,84 +34,84 @@ def lost(program: list[str], tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def cluster(lost: Path, tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(shutil.copytree(lost, tmp_path / "cluster")) as copied:
+def cluster(program: list[str], lost: Path, tmp_path: Path) -> Iterator[Cluster]:
+    with Cluster(program, shutil.copytree(lost, tmp_path / "cluster")) as copied:
         yield copied
 
 
-def recover(path: str, *words: str) -> None:
-    assert admin(["recover", "--data-dir", path, "--yes", *words]) == 0
+def recover(tool: Tool, path: str, *words: str) -> None:
+    assert tool.run(["recover", "--data-dir", path, "--yes", *words]) == 0
 
 
-def restore(backup: Path | str, path: Path | str, *words: str) -> str:
-    assert admin(["restore", "--snapshot", str(backup), "--data-dir", str(path), *words]) == 0
+def restore(tool: Tool, backup: Path | str, path: Path | str, *words: str) -> str:
+    assert tool.run(["restore", "--snapshot", str(backup), "--data-dir", str(path), *words]) == 0
     return str(path)
 
 
-@both_tools
 class TestPause:
-    def test_recovering_again_with_zero_ends_it(self, cluster: Cluster) -> None:
+    def test_recovering_again_with_zero_ends_it(self, tool: Tool, cluster: Cluster) -> None:
         for words, reply in (([], c.REPLY_TIMED_OUT), (["--restart-grace", "0s"], c.REPLY_GRANTED)):
-            recover(cluster.path(0), *words)
+            recover(tool, cluster.path(0), *words)
             cluster.launch(0)
             assert answer(cluster.leading(), b"key") == reply
             cluster.stop()
 
     def test_a_backup_of_a_paused_server_is_restored_with_zero(
-        self, lost: Path, tmp_path: Path
+        self, program: list[str], tool: Tool, lost: Path, tmp_path: Path
     ) -> None:
-        paused = restore(lost / "backup", tmp_path / "paused", "--slots", "1")
-        with Server(data_dir=paused, admin_listen="127.0.0.1:0") as server:
+        paused = restore(tool, lost / "backup", tmp_path / "paused", "--slots", "1")
+        with Server(program, data_dir=paused, admin_listen="127.0.0.1:0") as server:
             backup = back_up(server, tmp_path / "backup")
-        again = restore(backup, tmp_path / "again", "--restart-grace", "0s")
-        with Server(data_dir=again) as server:
+        again = restore(tool, backup, tmp_path / "again", "--restart-grace", "0s")
+        with Server(program, data_dir=again) as server:
             assert answer(server, b"key") == c.REPLY_GRANTED
 
     def test_a_single_server_s_pause_is_shortened_like_a_cluster_s(
-        self, lost: Path, tmp_path: Path
+        self, program: list[str], tool: Tool, lost: Path, tmp_path: Path
     ) -> None:
-        paused = restore(lost / "backup", tmp_path / "paused", "--slots", "1")
-        recover(paused, "--restart-grace", "0s")
-        with Server(data_dir=paused) as server:
+        paused = restore(tool, lost / "backup", tmp_path / "paused", "--slots", "1")
+        recover(tool, paused, "--restart-grace", "0s")
+        with Server(program, data_dir=paused) as server:
             assert answer(server, b"key") == c.REPLY_GRANTED
 
     def test_the_default_never_shortens_it(
-        self, cluster: Cluster, capsys: pytest.CaptureFixture[str]
+        self, tool: Tool, cluster: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        recover(cluster.path(0), "--restart-grace", "2d")
+        recover(tool, cluster.path(0), "--restart-grace", "2d")
         capsys.readouterr()
-        recover(cluster.path(0), "--json")
+        recover(tool, cluster.path(0), "--json")
         assert json.loads(capsys.readouterr().out)["restart_grace_ms"] == 2 * 86_400_000
 
-    def test_grow_keeps_it(self, lost: Path, tmp_path: Path) -> None:
-        with Cluster(tmp_path) as cluster:
-            restore(lost / "backup", cluster.path(0), "--slots", "1")
-            assert admin(["grow", "--data-dir", cluster.path(0)]) == 0
+    def test_grow_keeps_it(
+        self, program: list[str], tool: Tool, lost: Path, tmp_path: Path
+    ) -> None:
+        with Cluster(program, tmp_path) as cluster:
+            restore(tool, lost / "backup", cluster.path(0), "--slots", "1")
+            assert tool.run(["grow", "--data-dir", cluster.path(0)]) == 0
             cluster.launch(0)
             assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
 
 
-@both_tools
 class TestTokens:
     @pytest.mark.parametrize("command", ["restore", "recover"])
     def test_new_tokens_are_above_the_given_one(
-        self, command: str, cluster: Cluster, capsys: pytest.CaptureFixture[str]
+        self, tool: Tool, command: str, cluster: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:
         words = ("--restart-grace", "0", "--tokens-above", str(FAR_TOKEN))
         if command == "restore":
             cluster.wipe(0)
-            restore(cluster._folder / "backup", cluster.path(0), *words)
+            restore(tool, cluster._folder / "backup", cluster.path(0), *words)
         else:
-            recover(cluster.path(0), *words)
+            recover(tool, cluster.path(0), *words)
         assert f"tokens are above {FAR_TOKEN}" in capsys.readouterr().out
         cluster.launch(0)
         with PlainClient(cluster.leading().address) as client:
             assert client.hold(b"key") > FAR_TOKEN
 
     def test_a_low_number_lowers_nothing(
-        self, cluster: Cluster, capsys: pytest.CaptureFixture[str]
+        self, tool: Tool, cluster: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        recover(cluster.path(0), "--tokens-above", "5", "--json")
+        recover(tool, cluster.path(0), "--tokens-above", "5", "--json")
         assert int(json.loads(capsys.readouterr().out)["tokens_above"]) > 1 << 60
 
 
@@ -141,17 +140,17 @@ class TestReturningMajority:
 
     @pytest.mark.parametrize(("survivor", "others"), [(0, (1, 2)), (2, (0, 1))])
     def test_it_exits_once_the_successor_has_granted(
-        self, survivor: int, others: tuple[int, int], cluster: Cluster
+        self, tool: Tool, survivor: int, others: tuple[int, int], cluster: Cluster
     ) -> None:
-        recover(cluster.path(survivor), "--restart-grace", "0")
+        recover(tool, cluster.path(survivor), "--restart-grace", "0")
         self.grant(cluster, survivor)
         self.assert_old_nodes_exit(cluster, *others)
 
     @pytest.mark.parametrize("is_mark_lost", [False, True])
     def test_the_successor_remembers_its_grant_after_a_restart(
-        self, is_mark_lost: bool, cluster: Cluster
+        self, tool: Tool, is_mark_lost: bool, cluster: Cluster
     ) -> None:
-        recover(cluster.path(0), "--restart-grace", "0")
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         file = Path(cluster.path(0), "replaced")
         before_the_grant = file.read_bytes()
         self.grant(cluster)
@@ -164,15 +163,18 @@ class TestReturningMajority:
         cluster.stop(1)
         assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
 
-    @both_tools
-    def test_recovering_again_still_replaces_the_first_cluster(self, cluster: Cluster) -> None:
-        recover(cluster.path(0))
-        recover(cluster.path(0), "--restart-grace", "0")
+    def test_recovering_again_still_replaces_the_first_cluster(
+        self, tool: Tool, cluster: Cluster
+    ) -> None:
+        recover(tool, cluster.path(0))
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         self.grant(cluster)
         self.assert_old_nodes_exit(cluster, 1)
 
-    def test_a_node_that_joined_the_successor_stops_it_too(self, cluster: Cluster) -> None:
-        recover(cluster.path(0), "--restart-grace", "0")
+    def test_a_node_that_joined_the_successor_stops_it_too(
+        self, tool: Tool, cluster: Cluster
+    ) -> None:
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         cluster.wipe(1)
         cluster.launch(1)
         self.grant(cluster)
@@ -182,9 +184,9 @@ class TestReturningMajority:
 
     @pytest.mark.parametrize("restarts", [False, True])
     def test_it_exits_once_a_node_has_joined_the_successor(
-        self, restarts: bool, cluster: Cluster
+        self, tool: Tool, restarts: bool, cluster: Cluster
     ) -> None:
-        recover(cluster.path(0))
+        recover(tool, cluster.path(0))
         cluster.wipe(1)
         cluster.launch(0, 1)
         cluster.leading()
@@ -195,9 +197,9 @@ class TestReturningMajority:
 
     @pytest.mark.parametrize("is_mark_lost", [False, True])
     def test_it_exits_once_the_successor_has_confirmed_an_extension(
-        self, is_mark_lost: bool, cluster: Cluster
+        self, tool: Tool, is_mark_lost: bool, cluster: Cluster
     ) -> None:
-        recover(cluster.path(0))
+        recover(tool, cluster.path(0))
         file = Path(cluster.path(0), "replaced")
         before_the_extension = file.read_bytes()
         cluster.launch(0)
@@ -209,8 +211,10 @@ class TestReturningMajority:
             cluster.launch(0)
         self.assert_old_nodes_exit(cluster, 1, 2)
 
-    def test_deleting_the_files_undoes_a_mistaken_recovery(self, cluster: Cluster) -> None:
-        recover(cluster.path(0), "--restart-grace", "0")
+    def test_deleting_the_files_undoes_a_mistaken_recovery(
+        self, tool: Tool, cluster: Cluster
+    ) -> None:
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         self.grant(cluster)
         self.assert_old_nodes_exit(cluster, 1, 2)
         cluster.stop()
@@ -220,17 +224,18 @@ class TestReturningMajority:
         assert answer(cluster.leading(), b"old") == c.REPLY_TIMED_OUT
         assert answer(cluster.leading(), b"free") == c.REPLY_GRANTED
 
-    @both_tools
-    def test_a_stopped_node_can_be_recovered(self, cluster: Cluster) -> None:
-        recover(cluster.path(0), "--restart-grace", "0")
+    def test_a_stopped_node_can_be_recovered(self, tool: Tool, cluster: Cluster) -> None:
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         self.grant(cluster)
         self.assert_old_nodes_exit(cluster, 1)
         cluster.stop()
-        recover(cluster.path(1), "--restart-grace", "0")
+        recover(tool, cluster.path(1), "--restart-grace", "0")
         self.grant(cluster, 1)
 
-    def test_a_successor_that_has_confirmed_nothing_gives_way(self, cluster: Cluster) -> None:
-        recover(cluster.path(0), "--restart-grace", "0")
+    def test_a_successor_that_has_confirmed_nothing_gives_way(
+        self, tool: Tool, cluster: Cluster
+    ) -> None:
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         cluster.launch(0)
         assert answer(cluster.leading(), b"old") == c.REPLY_TIMED_OUT
         cluster.launch(1, 2)
@@ -247,17 +252,21 @@ class TestReturningMajority:
         assert files(cluster, 0) == before
         assert answer(cluster.leading(), b"free") == c.REPLY_GRANTED
 
-    def test_two_recovered_nodes_both_exit_and_record_nothing(self, cluster: Cluster) -> None:
+    def test_two_recovered_nodes_both_exit_and_record_nothing(
+        self, tool: Tool, cluster: Cluster
+    ) -> None:
         for slot in (0, 1):
-            recover(cluster.path(slot))
+            recover(tool, cluster.path(slot))
         cluster.launch(0, 1)
         for slot in (0, 1):
             assert cluster.nodes[slot].wait() == 4
             assert not [name for name in files(cluster, slot) if name.startswith("stopped")]
 
-    def test_a_restored_cluster_stops_nobody_and_both_log_an_error(self, cluster: Cluster) -> None:
+    def test_a_restored_cluster_stops_nobody_and_both_log_an_error(
+        self, tool: Tool, cluster: Cluster
+    ) -> None:
         cluster.wipe(0, 1)
-        restore(cluster._folder / "backup", cluster.path(0), "--restart-grace", "0")
+        restore(tool, cluster._folder / "backup", cluster.path(0), "--restart-grace", "0")
         cluster.launch(0, 1)
         assert answer(cluster.leading(), b"key") == c.REPLY_GRANTED
         cluster.launch(2)
@@ -265,25 +274,24 @@ class TestReturningMajority:
             eventually(lambda n=node: "error" in n.logged("two_clusters").lower(), "an error")
             assert node.alive
 
-    @both_tools
     def test_recover_warns_that_a_drill_needs_another_secret(
-        self, cluster: Cluster, capsys: pytest.CaptureFixture[str]
+        self, tool: Tool, cluster: Cluster, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        assert admin(["recover", "--data-dir", cluster.path(0)]) == 2
+        assert tool.run(["recover", "--data-dir", cluster.path(0)]) == 2
         assert "another cluster secret" in capsys.readouterr().err
-        recover(cluster.path(0))
+        recover(tool, cluster.path(0))
         assert "another cluster secret" in capsys.readouterr().out
 
-    def test_a_drill_never_stops_production(self, cluster: Cluster) -> None:
+    def test_a_drill_never_stops_production(self, tool: Tool, cluster: Cluster) -> None:
         cluster.wipe(0)
-        restore(cluster._folder / "backup", cluster.path(0))
-        recover(cluster.path(0), "--restart-grace", "0")
+        restore(tool, cluster._folder / "backup", cluster.path(0))
+        recover(tool, cluster.path(0), "--restart-grace", "0")
         self.grant(cluster)
         self.assert_successor_gives_way(cluster)
 
 
-def test_two_nodes_restored_apart_do_not_both_serve(tmp_path: Path) -> None:
-    with Cluster(tmp_path) as cluster:
+def test_two_nodes_restored_apart_do_not_both_serve(program: list[str], tmp_path: Path) -> None:
+    with Cluster(program, tmp_path) as cluster:
         for slot in (1, 2):
             write_lone_voter(Path(cluster.path(slot)), slot)
         cluster.launch(1, 2)

@@ -27,10 +27,12 @@ TLS = ("clients", "peers")
 OTHER_SECRET = "fedcba9876543210fedcba9876543210"
 
 
-def test_the_leader_checks_and_revokes_the_secret(stack: ExitStack, tmp_path: Path) -> None:
+def test_the_leader_checks_and_revokes_the_secret(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
     file = tmp_path / "secrets"
     file.write_text(f"old {SECRET}\nnew {OTHER_SECRET}\n")
-    nodes = Relayed(stack, tmp_path, secret_file=str(file))
+    nodes = Relayed(program, stack, tmp_path, secret_file=str(file))
     removed = nodes.connect()
     nodes.secret = OTHER_SECRET
     kept = nodes.connect()
@@ -46,7 +48,7 @@ def test_the_leader_checks_and_revokes_the_secret(stack: ExitStack, tmp_path: Pa
 
 @pytest.mark.parametrize("where", ["leader", "follower"])
 def test_removing_a_cluster_secret_closes_relays(
-    stack: ExitStack, tmp_path: Path, where: str
+    program: list[str], stack: ExitStack, tmp_path: Path, where: str
 ) -> None:
     # The follower dials its relays with a secret that the peer connections don't use.
     first, second = CLUSTER_SECRET, OTHER_SECRET
@@ -54,7 +56,7 @@ def test_removing_a_cluster_secret_closes_relays(
     files["leader"].write_text(f"a {first}\nb {second}\n")
     files["follower"].write_text(f"b {second}\na {first}\n")
     own = {"cluster_secret_file": str(files["follower"])}
-    nodes = Relayed(stack, tmp_path, (), own, cluster_secret_file=str(files["leader"]))
+    nodes = Relayed(program, stack, tmp_path, (), own, cluster_secret_file=str(files["leader"]))
     client = nodes.connect()
     client.socket.settimeout(10)  # A first relay expires after 15 s.
     files[where].write_text(f"a {first}\n")
@@ -62,13 +64,15 @@ def test_removing_a_cluster_secret_closes_relays(
     wait_until_closed(client)
 
 
-def test_the_followers_authorities_decide(stack: ExitStack, tmp_path: Path) -> None:
+def test_the_followers_authorities_decide(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
     for name in ("a", "b"):
         (tmp_path / name).mkdir()
     kept, removed = (make_certificates(tmp_path / name) for name in ("a", "b"))
     authorities = tmp_path / "authorities"
     authorities.write_text(kept.ca.read_text() + removed.ca.read_text())
-    nodes = Relayed(stack, tmp_path, TLS, tls_client_ca=str(authorities))
+    nodes = Relayed(program, stack, tmp_path, TLS, tls_client_ca=str(authorities))
     nodes.tls = client_tls(removed, nodes.files.ca)
     earlier = nodes.connect()
     authorities.write_text(kept.ca.read_text())
@@ -86,16 +90,16 @@ def test_the_followers_authorities_decide(stack: ExitStack, tmp_path: Path) -> N
 
 
 def test_a_follower_that_asks_for_no_certificate_does_not_relay(
-    stack: ExitStack, tmp_path: Path
+    program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:
     strict = {"tls_client_ca": str(tmp_path / "ca.pem")}
-    Relayed(stack, tmp_path, TLS, others=strict).expect_no_relay()
+    Relayed(program, stack, tmp_path, TLS, others=strict).expect_no_relay()
 
 
 def test_the_leader_takes_relays_only_from_a_connected_process(
-    stack: ExitStack, tmp_path: Path
+    program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:
-    nodes = Relayed(stack, tmp_path)
+    nodes = Relayed(program, stack, tmp_path)
     slot, own = nodes.cluster.nodes.index(nodes.leader), status(nodes.follower)["node"]
     card = CARD._replace(
         channel=RELAY, nonce=bytes(NONCE_BYTES), node_id=int(own["node_id"], 16), slot=2,
@@ -113,8 +117,10 @@ def test_the_leader_takes_relays_only_from_a_connected_process(
     assert not nodes.leader.logged("two processes")
 
 
-def test_relays_count_against_both_nodes_connections(stack: ExitStack, tmp_path: Path) -> None:
-    nodes = Relayed(stack, tmp_path, (), {"max_connections": "7"}, max_connections="3")
+def test_relays_count_against_both_nodes_connections(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    nodes = Relayed(program, stack, tmp_path, (), {"max_connections": "7"}, max_connections="3")
 
     def answer(number: int, node=None) -> tuple[bool, int]:
         client = nodes.open(node)
@@ -128,8 +134,10 @@ def test_relays_count_against_both_nodes_connections(stack: ExitStack, tmp_path:
     assert [answer(n, nodes.leader) for n in (5, 6)] == [(True, welcome), (True, refusal)]
 
 
-def test_relays_leave_the_followers_last_descriptors_free(stack: ExitStack, tmp_path: Path) -> None:
-    nodes = Relayed(stack, tmp_path)
+def test_relays_leave_the_followers_last_descriptors_free(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    nodes = Relayed(program, stack, tmp_path)
     first, files = nodes.connect(), 100
     resource.prlimit(nodes.follower.pid, resource.RLIMIT_NOFILE, (files, files))
     with suppress(ConnectionError):
@@ -142,9 +150,9 @@ def test_relays_leave_the_followers_last_descriptors_free(stack: ExitStack, tmp_
 
 @pytest.mark.parametrize("tls", [(), TLS], ids=["plain", "tls"])
 def test_relays_that_are_never_read_are_closed_and_a_holder_is_not(
-    stack: ExitStack, tmp_path: Path, tls
+    program: list[str], stack: ExitStack, tmp_path: Path, tls
 ) -> None:
-    nodes = Relayed(stack, tmp_path, tls, {"max_memory": "256MiB"})
+    nodes = Relayed(program, stack, tmp_path, tls, {"max_memory": "256MiB"})
     holder = nodes.connect("l" * c.LABEL_BYTES_MAX)
     holder.execute(share(100 + number, b"k") for number in range(c.INSPECT_HOLDERS_MAX))
 

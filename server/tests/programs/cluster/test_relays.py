@@ -52,14 +52,18 @@ def use_a_relay(nodes: Relayed) -> None:
 
 
 @with_and_without_tls
-def test_a_relayed_client_is_served_by_the_leader(stack: ExitStack, tmp_path: Path, tls) -> None:
-    use_a_relay(Relayed(stack, tmp_path, tls, log_level="debug"))
+def test_a_relayed_client_is_served_by_the_leader(
+    program: list[str], stack: ExitStack, tmp_path: Path, tls
+) -> None:
+    use_a_relay(Relayed(program, stack, tmp_path, tls, log_level="debug"))
 
 
 @only_python("Only it has two event loops.")
 @with_and_without_tls
-def test_the_plain_event_loop_relays_too(stack: ExitStack, tmp_path: Path, tls) -> None:
-    use_a_relay(Relayed(stack, tmp_path, tls, log_level="debug", loop="asyncio"))
+def test_the_plain_event_loop_relays_too(
+    program: list[str], stack: ExitStack, tmp_path: Path, tls
+) -> None:
+    use_a_relay(Relayed(program, stack, tmp_path, tls, log_level="debug", loop="asyncio"))
 
 
 @starts_both
@@ -69,11 +73,13 @@ def test_both_servers_relay_to_each_other(
     stack: ExitStack, tmp_path: Path, program: list[str], follower: str, tls
 ) -> None:
     own, others = (PYTHON, program) if follower == "python" else (program, PYTHON)
-    use_a_relay(Relayed(stack, tmp_path, tls, {"program": own}, program=others, log_level="debug"))
+    use_a_relay(Relayed(others, stack, tmp_path, tls, {"program": own}, log_level="debug"))
 
 
-def test_only_the_host_of_a_stuck_client_is_relayed(stack: ExitStack, tmp_path: Path) -> None:
-    nodes = Relayed(stack, tmp_path)
+def test_only_the_host_of_a_stuck_client_is_relayed(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    nodes = Relayed(program, stack, tmp_path)
     assert not any(nodes.visit(STUCK_RETURNS) for _ in range(3))
     nodes.secret = "a secret that the nodes don't know"
     with ExitStack() as strangers:
@@ -94,18 +100,18 @@ def test_only_the_host_of_a_stuck_client_is_relayed(stack: ExitStack, tmp_path: 
 
 
 def test_a_client_that_has_finished_sending_gets_its_replies(
-    stack: ExitStack, tmp_path: Path
+    program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:
-    client = Relayed(stack, tmp_path).connect()
+    client = Relayed(program, stack, tmp_path).connect()
     client.socket.sendall(acquire(1, b"key"))
     client.socket.shutdown(socket.SHUT_WR)
     assert [client.read_frame()[0] for _ in range(2)] == [c.REPLY_GRANTED, 0]
 
 
 def test_a_relay_ends_by_itself_and_only_a_second_mark_alerts(
-    stack: ExitStack, tmp_path: Path
+    program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:
-    nodes = Relayed(stack, tmp_path)
+    nodes = Relayed(program, stack, tmp_path)
     client = nodes.connect()
     assert gauge(nodes.follower, "returning_clients") == 0
     wait_until_closed(client)
@@ -118,9 +124,9 @@ def test_a_relay_ends_by_itself_and_only_a_second_mark_alerts(
 
 @pytest.mark.parametrize("fault", ["freeze", "kill", "stop the follower"])
 def test_relays_end_with_the_leader_or_the_follower(
-    stack: ExitStack, tmp_path: Path, fault: str
+    program: list[str], stack: ExitStack, tmp_path: Path, fault: str
 ) -> None:
-    nodes = Relayed(stack, tmp_path, TLS)
+    nodes = Relayed(program, stack, tmp_path, TLS)
     client = nodes.connect()
     client.socket.settimeout(10)  # A first relay expires after 15 s.
     if fault == "stop the follower":
@@ -131,8 +137,10 @@ def test_relays_end_with_the_leader_or_the_follower(
     assert not nodes.follower.logged(" bug")
 
 
-def test_the_follower_greets_if_the_leader_does_not(stack: ExitStack, tmp_path: Path) -> None:
-    nodes = Relayed(stack, tmp_path)
+def test_the_follower_greets_if_the_leader_does_not(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    nodes = Relayed(program, stack, tmp_path)
     held = nodes.connect()
     # The leader has no descriptor to spare, and so refuses relays.
     used = len(os.listdir(f"/proc/{nodes.leader.pid}/fd"))
@@ -154,22 +162,29 @@ def test_the_follower_greets_if_the_leader_does_not(stack: ExitStack, tmp_path: 
     ids=["off here", "off on the leader", "no secret", "plain peers", "plain clients"],
 )
 def test_some_settings_rule_relays_out(
-    stack: ExitStack, tmp_path: Path, tls, own: dict[str, str], settings: dict[str, str]
+    program: list[str],
+    stack: ExitStack,
+    tmp_path: Path,
+    tls,
+    own: dict[str, str],
+    settings: dict[str, str],
 ) -> None:
-    Relayed(stack, tmp_path, tls, own, **settings).expect_no_relay()
+    Relayed(program, stack, tmp_path, tls, own, **settings).expect_no_relay()
 
 
 @pytest.mark.parametrize("commit", ["e7edcf54", "0985f19c"])
 def test_a_leader_from_before_relays_is_never_dialled(
     stack: ExitStack, tmp_path: Path, program: list[str], commit: str
 ) -> None:
-    nodes = Relayed(stack, tmp_path, (), {"program": program}, program=released_server(commit))
+    nodes = Relayed(released_server(commit), stack, tmp_path, (), {"program": program})
     nodes.expect_no_relay()
 
 
-def test_a_wrong_advertise_is_survived_and_reported(stack: ExitStack, tmp_path: Path) -> None:
+def test_a_wrong_advertise_is_survived_and_reported(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
     nowhere = f"127.0.0.1:{free_ports(1)[0]}"
-    nodes = Relayed(stack, tmp_path, advertise=nowhere)
+    nodes = Relayed(program, stack, tmp_path, advertise=nowhere)
     follower, leader = ("{}:{}".format(*node.address) for node in (nodes.follower, nodes.leader))
     with ticketing.sync.connect(f"ticketing://{follower}", secret=SECRET, connect_for=WAIT_S) as it:
         it.acquire("key").release()
@@ -177,7 +192,7 @@ def test_a_wrong_advertise_is_survived_and_reported(stack: ExitStack, tmp_path: 
     def check(*endpoints: str) -> tuple[int, dict]:
         variables = {"TICKETING_URL": f"ticketing://{','.join(endpoints)}"}
         nodes.connect().close()
-        done = run("check", "--json", program=COMMAND, TICKETING_SECRET=SECRET, **variables)
+        done = run(COMMAND, "check", "--json", TICKETING_SECRET=SECRET, **variables)
         return done.returncode, json.loads(done.stdout)
 
     code, found = check(follower, nowhere)

@@ -19,8 +19,10 @@ def why_not_ready(node) -> str:
     return status(node)["not_ready"] or ""
 
 
-def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path) -> None:
-    with LinkedCluster(tmp_path) as cluster:
+def test_every_node_names_a_round_trip_that_stops_grants(
+    program: list[str], tmp_path: Path
+) -> None:
+    with LinkedCluster(program, tmp_path) as cluster:
         cluster.launch(0, 1, 2)
         cluster.leading()
         cluster.carry = lambda sender, receiver, frame: [(0.45, frame)]
@@ -37,8 +39,10 @@ def test_every_node_names_a_round_trip_that_stops_grants(tmp_path: Path) -> None
         cluster.leading()
 
 
-def test_one_distant_follower_is_reported_and_stays_ready(tmp_path: Path) -> None:
-    with LinkedCluster(tmp_path) as cluster:
+def test_one_distant_follower_is_reported_and_stays_ready(
+    program: list[str], tmp_path: Path
+) -> None:
+    with LinkedCluster(program, tmp_path) as cluster:
         cluster.launch(0, 1, 2)
         far = (status(cluster.leading())["node"]["slot"] + 1) % 3
         cluster.carry = lambda sender, to, frame: [(0.18 * (far in (sender, to)), frame)]
@@ -47,8 +51,8 @@ def test_one_distant_follower_is_reported_and_stays_ready(tmp_path: Path) -> Non
         assert status(cluster.leading())["node"]["slot"] != far
 
 
-def test_a_leader_that_gives_way_names_the_mtu(tmp_path: Path) -> None:
-    with LinkedCluster(tmp_path) as cluster:
+def test_a_leader_that_gives_way_names_the_mtu(program: list[str], tmp_path: Path) -> None:
+    with LinkedCluster(program, tmp_path) as cluster:
         cluster.launch(0, 1, 2)
         leader = cluster.leading()
         slot = status(leader)["node"]["slot"]
@@ -69,7 +73,7 @@ def test_a_leader_that_gives_way_names_the_mtu(tmp_path: Path) -> None:
 def test_a_cluster_serves_while_all_links_are_slow(
     followers: str, program: list[str], tmp_path: Path
 ) -> None:
-    with LinkedCluster(tmp_path) as cluster:
+    with LinkedCluster(program, tmp_path) as cluster:
         if followers == "mixed":
             cluster.nodes[0].program = ticketingd() if program == PYTHON else PYTHON
         cluster.start()

@@ -46,9 +46,9 @@ def stored_snapshot(server: Server, folder: Path) -> Path:
 
 
 @pytest.fixture
-def behind(tmp_path: Path) -> Iterator[tuple]:
+def behind(program: list[str], tmp_path: Path) -> Iterator[tuple]:
     """A cluster, its leader, the leader's snapshot file, and a stopped follower that needs it."""
-    with LinkedCluster(tmp_path) as cluster:
+    with LinkedCluster(program, tmp_path) as cluster:
         cluster.launch(0, 1, 2, **ADMIN)
         slot = (status(cluster.leading())["node"]["slot"] + 1) % 3
         cluster.stop(slot)

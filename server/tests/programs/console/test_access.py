@@ -6,6 +6,7 @@ import ctypes
 import os
 import re
 import socket
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import HTTPResponse
@@ -17,7 +18,7 @@ from ticketing_server.web.assets import load_assets
 from ticketing_server.web.site import Response
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.servers import Server
+from tests.programs.servers import CONSOLE, Server
 
 TOKEN = "0123456789abcdef"
 FAR = "192.0.2.1"
@@ -39,14 +40,8 @@ def socket_beside(pid: int) -> socket.socket:
 class Pages:
     """A server on loopback, and one beyond it, each started by its first request."""
 
-    folder: Path
-    stack: ExitStack
-
-    def __init__(self, token: str = "", names: tuple[str, ...] = ("localhost",)) -> None:
-        self._settings = {"http_host": ",".join(names)}
-        if token:
-            (self.folder / "token").write_text(token)
-            self._settings = {"http_token_file": str(self.folder / "token")}
+    def __init__(self, program: list[str], stack: ExitStack, **settings: str) -> None:
+        self._program, self._stack, self._settings = program, stack, settings
         self._servers: dict[bool, Server] = {}
         self._denials = 0
 
@@ -64,13 +59,12 @@ class Pages:
             pytest.skip("a network namespace needs root")
         host = "127.0.0.1" if local else FAR
         if local not in self._servers:
-            server = Server(http_listen=f"{host}:0", **self._settings)
             before = [] if local else ["unshare", "--net", "sh", "-c", IN_NAMESPACE, "sh"]
-            server.program = [*before, *server.program]
-            self._servers[local] = self.stack.enter_context(closing(server))
+            server = Server([*before, *self._program], http_listen=f"{host}:0", **self._settings)
+            self._servers[local] = self._stack.enter_context(closing(server))
             server.start()
         server = self._servers[local]
-        made = self.stack.enter_context(socket.socket() if local else socket_beside(server.pid))
+        made = self._stack.enter_context(socket.socket() if local else socket_beside(server.pid))
         made.settimeout(WAIT_S)
         made.connect((host, server.address_of("http-listen")[1]))
         return made
@@ -88,9 +82,17 @@ class Pages:
             return Response(answer.status, answer.read(), kind, all_headers)
 
 
-@pytest.fixture(autouse=True)
-def _give_pages_a_place(stack: ExitStack, tmp_path: Path) -> None:
-    Pages.stack, Pages.folder = stack, tmp_path
+@pytest.fixture(scope="module")
+def pages(program: list[str]) -> Iterator[Pages]:
+    """Servers without a token, for the tests that don't read their logs."""
+    with ExitStack() as stack:
+        yield Pages(program, stack, **CONSOLE)
+
+
+@pytest.fixture
+def guarded(program: list[str], stack: ExitStack, tmp_path: Path) -> Pages:
+    (tmp_path / "token").write_text(TOKEN)
+    return Pages(program, stack, http_token_file=str(tmp_path / "token"))
 
 
 class TestHost:
@@ -98,8 +100,8 @@ class TestHost:
         "host",
         ["localhost", "LOCALHOST:5228", "127.0.0.1", "127.0.0.1:1", "[::1]:5228", "10.0.0.9:1"],
     )
-    def test_own_names_and_plain_addresses(self, host: str) -> None:
-        assert Pages().get("/healthz", host=host).status == 200
+    def test_own_names_and_plain_addresses(self, pages: Pages, host: str) -> None:
+        assert pages.get("/healthz", host=host).status == 200
 
     @pytest.mark.parametrize(
         "host",
@@ -114,112 +116,110 @@ class TestHost:
             "a:b:c",
         ],
     )
-    def test_foreign_ones_see_no_keys(self, host: str) -> None:
-        pages = Pages()
+    def test_foreign_ones_see_no_keys(
+        self, program: list[str], stack: ExitStack, host: str
+    ) -> None:
+        pages = Pages(program, stack, **CONSOLE)
         for path in ["/", "/status?x=1", "/console/keys", "/console/main.js"]:
             assert pages.get(path, host=host).status == 421
         assert pages.denied == ["foreign_host"] * 4
 
-    def test_scrapers_and_probes_may_use_any_name(self) -> None:
+    def test_scrapers_and_probes_may_use_any_name(self, pages: Pages) -> None:
         for path in ("/metrics", "/healthz", "/readyz"):
-            assert Pages().get(path, host="ticketing.prod.svc:5228").status == 200
+            assert pages.get(path, host="ticketing.prod.svc:5228").status == 200
 
-    def test_configured_names(self) -> None:
-        assert Pages(names=("locks.example.com",)).get("/", host="Locks.Example.com:80").status == (
-            200
-        )
+    def test_configured_names(self, program: list[str], stack: ExitStack) -> None:
+        named = Pages(program, stack, http_host="locks.example.com")
+        assert named.get("/", host="Locks.Example.com:80").status == 200
 
-    def test_a_foreign_name_is_escaped_in_the_answer(self) -> None:
-        body = Pages().get("/", host="x<script>\x1b").body
+    def test_a_foreign_name_is_escaped_in_the_answer(self, pages: Pages) -> None:
+        body = pages.get("/", host="x<script>\x1b").body
         assert b"\x1b" not in body
 
 
-def test_what_is_not_there() -> None:
-    assert Pages().get("/admin").status == 404
-    assert Pages().get("/../etc/passwd").status == 404
+def test_what_is_not_there(pages: Pages) -> None:
+    assert pages.get("/admin").status == 404
+    assert pages.get("/../etc/passwd").status == 404
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "OPTIONS", "TRACE"])
-def test_nothing_can_be_changed(method: str) -> None:
-    answer = Pages().get("/status", method=method)
+def test_nothing_can_be_changed(pages: Pages, method: str) -> None:
+    answer = pages.get("/status", method=method)
     assert answer.status == 405
     assert ("Allow", "GET, HEAD") in answer.headers
 
 
-def test_a_query_is_ignored() -> None:
-    assert Pages().get("/status?x=1").status == 200
+def test_a_query_is_ignored(pages: Pages) -> None:
+    assert pages.get("/status?x=1").status == 200
 
 
 @pytest.mark.parametrize("path", ["/status", "/console/keys"])
-def test_beyond_loopback_without_a_token_it_is_refused(path: str) -> None:
-    answer = Pages().get(path, local=False)
+def test_beyond_loopback_without_a_token_it_is_refused(pages: Pages, path: str) -> None:
+    answer = pages.get(path, local=False)
     assert answer.status == 403
     assert b"--http-token-file" in answer.body
 
 
 @pytest.mark.parametrize("header", ["forwarded", "x-forwarded-for", "x-real-ip"])
-def test_behind_a_proxy_without_a_token_it_is_refused(header: str) -> None:
+def test_behind_a_proxy_without_a_token_it_is_refused(
+    guarded: Pages, pages: Pages, header: str
+) -> None:
     added: dict[str, Any] = {header: "10.0.0.9"}
-    assert Pages().get("/status", **added).status == 403
-    assert Pages(token=TOKEN).get("/status", **added).status == 401
+    assert pages.get("/status", **added).status == 403
+    assert guarded.get("/status", **added).status == 401
 
 
-def test_beyond_loopback_it_needs_the_token() -> None:
-    pages = Pages(token=TOKEN)
-    assert pages.get("/status", local=False, authorization=f"Bearer {TOKEN}").status == 200
-    assert pages.get("/status", local=False, authorization=f"bearer {TOKEN}").status == 200
+def test_beyond_loopback_it_needs_the_token(guarded: Pages) -> None:
+    assert guarded.get("/status", local=False, authorization=f"Bearer {TOKEN}").status == 200
+    assert guarded.get("/status", local=False, authorization=f"bearer {TOKEN}").status == 200
     for wrong in (f"Bearer {TOKEN}x", "Bearer", f"Basic {TOKEN}", TOKEN, "Bearer \xff", ""):
-        assert pages.get("/status", local=False, authorization=wrong).status == 401
-    assert pages.denied == ["unauthorized"] * 6
+        assert guarded.get("/status", local=False, authorization=wrong).status == 401
+    assert guarded.denied == ["unauthorized"] * 6
 
 
-def test_a_token_is_asked_for_on_loopback_too() -> None:
+def test_a_token_is_asked_for_on_loopback_too(guarded: Pages) -> None:
     """The access token is required even for loopback connections.
 
     Such a connection may come from a local proxy that is forwarding a remote request.
     """
-    pages = Pages(token=TOKEN)
-    assert pages.get("/status").status == 401
-    assert pages.get("/console/keys").status == 401
-    assert pages.get("/status", authorization=f"Bearer {TOKEN}").status == 200
+    assert guarded.get("/status").status == 401
+    assert guarded.get("/console/keys").status == 401
+    assert guarded.get("/status", authorization=f"Bearer {TOKEN}").status == 200
 
 
-def test_other_pages_do_not_need_it() -> None:
-    pages = Pages(token=TOKEN)
+def test_other_pages_do_not_need_it(guarded: Pages) -> None:
     for path in ("/", "/metrics", "/healthz", "/readyz"):
-        assert pages.get(path, local=False).status == 200
+        assert guarded.get(path, local=False).status == 200
 
 
-@pytest.mark.parametrize("host", ["LOCALHOST.:1", "10.0.0.9", "[::1]:1", socket.gethostname()])
-def test_the_names_that_need_no_setting(host: str) -> None:
-    answer = Pages(names=("locks",)).get("/status", host=host)
-    assert (answer.status, answer.content_type) == (200, "application/json")
+def test_the_names_that_need_no_setting(program: list[str], stack: ExitStack) -> None:
+    named = Pages(program, stack, http_host="locks")
+    for host in ("LOCALHOST.:1", "10.0.0.9", "[::1]:1", socket.gethostname()):
+        answer = named.get("/status", host=host)
+        assert (answer.status, answer.content_type) == (200, "application/json"), host
 
 
-def test_the_console_has_the_files_of_the_reference() -> None:
-    pages = Pages()
+def test_the_console_has_the_files_of_the_reference(pages: Pages) -> None:
     for path, asset in load_assets().items():
         answer = pages.get(path)
         assert (answer.body, answer.content_type) == (asset.body, asset.content_type), path
         assert {*asset.headers, ("Referrer-Policy", "no-referrer")} <= set(answer.headers)
 
 
-def test_the_console_asks_with_get_and_acts_with_post_on_its_own_machine() -> None:
-    pages = Pages(token=TOKEN)
-    wrong_method = pages.get("/console/release")
+def test_the_console_asks_with_get_and_acts_with_post_on_its_own_machine(guarded: Pages) -> None:
+    wrong_method = guarded.get("/console/release")
     assert (wrong_method.status, dict(wrong_method.headers)["Allow"]) == (405, "POST")
-    assert pages.get("/console/keys", method="POST").status == 405
-    assert pages.get("/console/dashboard.html").status == 404
-    assert pages.get("/console/drain", method="POST", host="evil.example").status == 421
-    far = pages.get("/console/drain", method="POST", local=False, authorization=f"Bearer {TOKEN}")
+    assert guarded.get("/console/keys", method="POST").status == 405
+    assert guarded.get("/console/dashboard.html").status == 404
+    assert guarded.get("/console/drain", method="POST", host="evil.example").status == 421
+    far = guarded.get("/console/drain", method="POST", local=False, authorization=f"Bearer {TOKEN}")
     assert (far.status, b"need TLS" in far.body) == (403, True)
 
 
-def test_only_the_status_needs_the_token_and_says_so() -> None:
-    pages = Pages(token=TOKEN)
-    assert [pages.get(path).status for path in ("/metrics", "/healthz", "/readyz")] == [200] * 3
-    assert ("WWW-Authenticate", 'Bearer realm="ticketing"') in pages.get("/status").headers
+def test_only_the_status_needs_the_token_and_says_so(guarded: Pages) -> None:
+    assert [guarded.get(path).status for path in ("/metrics", "/healthz", "/readyz")] == [200] * 3
+    assert ("WWW-Authenticate", 'Bearer realm="ticketing"') in guarded.get("/status").headers
 
 
-def test_a_second_host_header_hides_no_foreign_name() -> None:
-    assert Pages().get("/status", host="localhost", Host="evil.example").status == 400
+def test_a_second_host_header_hides_no_foreign_name(pages: Pages) -> None:
+    assert pages.get("/status", host="localhost", Host="evil.example").status == 400

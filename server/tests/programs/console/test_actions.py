@@ -40,10 +40,10 @@ def secret_file(tmp_path: Path) -> str:
 
 
 def test_a_ticket_is_ended_with_its_token_and_a_reason(
-    mode: dict[str, str], secret_file: str
+    program: list[str], mode: dict[str, str], secret_file: str
 ) -> None:
     with (
-        Server(admin_secret_file=secret_file, **CONSOLE, **mode) as server,
+        Server(program, admin_secret_file=secret_file, **CONSOLE, **mode) as server,
         ticketing.sync.connect(server.url) as client,
     ):
         ticket = client.acquire("orders/42")  # Clients release unreferenced tickets.
@@ -60,8 +60,10 @@ def test_a_ticket_is_ended_with_its_token_and_a_reason(
         assert f"call=force_release caller=ops key=orders/42 token={token}" in line
 
 
-def test_only_the_console_with_a_secret_may_act(mode: dict[str, str], secret_file: str) -> None:
-    with Server(admin_secret_file=secret_file, **CONSOLE, **mode) as server:
+def test_only_the_console_with_a_secret_may_act(
+    program: list[str], mode: dict[str, str], secret_file: str
+) -> None:
+    with Server(program, admin_secret_file=secret_file, **CONSOLE, **mode) as server:
         wait_until_ready(server)
         for secret in ("", "wrong"):
             assert post(server, "drain", secret, reason="r")[0] == 401
@@ -73,22 +75,24 @@ def test_only_the_console_with_a_secret_may_act(mode: dict[str, str], secret_fil
         assert (code, text) == (409, "this server doesn't belong to a cluster")
 
 
-def test_without_a_secret_actions_are_off_even_on_loopback(mode: dict[str, str]) -> None:
-    with Server(**CONSOLE, **mode) as server:
+def test_without_a_secret_actions_are_off_even_on_loopback(
+    program: list[str], mode: dict[str, str]
+) -> None:
+    with Server(program, **CONSOLE, **mode) as server:
         code, text = post(server, "drain", "", reason="r")
     assert code == 403
     assert "--admin-secret-file" in text
 
 
-def test_the_server_shuts_down(mode: dict[str, str], secret_file: str) -> None:
-    with Server(admin_secret_file=secret_file, **CONSOLE, **mode) as server:
+def test_the_server_shuts_down(program: list[str], mode: dict[str, str], secret_file: str) -> None:
+    with Server(program, admin_secret_file=secret_file, **CONSOLE, **mode) as server:
         wait_until_ready(server)
         assert post(server, "drain", reason="r") == (200, "The server is shutting down.")
         assert server.wait() == 0
 
 
 @pytest.mark.slow
-def test_a_cluster_is_run_from_its_consoles(secret_file: str) -> None:
+def test_a_cluster_is_run_from_its_consoles(program: list[str], secret_file: str) -> None:
     def leader_says(text: str) -> bool:
         return text in get(cluster.nodes[cluster.leader()], "overview")["health"]["text"]
 
@@ -96,7 +100,7 @@ def test_a_cluster_is_run_from_its_consoles(secret_file: str) -> None:
         return post(cluster.nodes[cluster.leader()], name, **query, reason="r")[0] == 200
 
     with (
-        running_cluster(http_host="localhost", admin_secret_file=secret_file) as cluster,
+        running_cluster(program, http_host="localhost", admin_secret_file=secret_file) as cluster,
         ticketing.sync.connect(cluster.url) as client,
     ):
         wait_until_ready(*cluster.nodes)

@@ -33,8 +33,11 @@ def get(server: Server, name: str, **query: Any) -> dict[str, Any]:
     return found
 
 
-def test_keys_and_their_queues() -> None:
-    with Server(**CONSOLE) as server, PlainClient(server.address, label="api-1;go/1") as holder:
+def test_keys_and_their_queues(program: list[str]) -> None:
+    with (
+        Server(program, **CONSOLE) as server,
+        PlainClient(server.address, label="api-1;go/1") as holder,
+    ):
         for number in range(60):
             holder.hold(b"key %d" % number)
         with PlainClient(server.address, client_id=2, label="api-2;rust/1") as waiter:
@@ -63,20 +66,20 @@ def test_keys_and_their_queues() -> None:
             assert (free["ticket"], free["waiters"], free["queue"]) == (None, 0, [])
 
 
-def test_a_wrong_parameter_is_refused() -> None:
+def test_a_wrong_parameter_is_refused(program: list[str]) -> None:
     wrong = [("keys", {"after": text}) for text in ("x", "1:6", "1:zz", "1:é")]
     wrong += [("key", {"key": key}) for key in ("", "k" * (c.KEY_BYTES_MAX + 1))]
     wrong += [("key", {"key": "k", name: "1.5"}) for name in ("after", "holders_after")]
-    with Server(**CONSOLE) as server:
+    with Server(program, **CONSOLE) as server:
         for name, query in wrong:
             with pytest.raises(HTTPError, match="400") as refused:
                 get(server, name, **query)
             refused.value.close()
 
 
-def test_a_search_puts_the_exact_key_first_and_finds_clients() -> None:
+def test_a_search_puts_the_exact_key_first_and_finds_clients(program: list[str]) -> None:
     with (
-        Server(**CONSOLE) as server,
+        Server(program, **CONSOLE) as server,
         PlainClient(server.address, label="billing-1;go/1") as holder,
         PlainClient(server.address, client_id=2, label="mailer-2;rust/1") as other,
     ):
@@ -100,9 +103,11 @@ def test_a_search_puts_the_exact_key_first_and_finds_clients() -> None:
 
 
 @only_ticketingd("The Python server always has a console.")
-def test_there_is_no_console_unless_it_is_asked_for(mode: dict[str, str], tmp_path: Path) -> None:
+def test_there_is_no_console_unless_it_is_asked_for(
+    program: list[str], mode: dict[str, str], tmp_path: Path
+) -> None:
     (secret := tmp_path / "admin").write_text("secret-of-the-operators")
-    with Server(admin_secret_file=str(secret), **mode) as server:
+    with Server(program, admin_secret_file=str(secret), **mode) as server:
         url = server.http_url
         headers = {"Authorization": f"Bearer {secret.read_text()}", "Origin": url}
         for path in ("", "console/main.js", "console/overview", "console/keys", "console/drain"):
@@ -113,30 +118,30 @@ def test_there_is_no_console_unless_it_is_asked_for(mode: dict[str, str], tmp_pa
         assert "--admin-secret-file has no effect" in server.log
 
 
-def test_a_token_asks_for_it_too(tmp_path: Path) -> None:
+def test_a_token_asks_for_it_too(program: list[str], tmp_path: Path) -> None:
     for name in ("token", "admin"):
         (tmp_path / name).write_text(f"the-{name}-of-the-operators")
     files = {"http_token_file": f"{tmp_path}/token", "admin_secret_file": f"{tmp_path}/admin"}
-    with Server(**files) as server:
+    with Server(program, **files) as server:
         assert "<html" in server.get("/")
         eventually(lambda: f"  console    {server.http_url}/\n" in server.log, "the banner has it")
         assert "no effect" not in server.log
 
 
 @only_ticketingd("The Python server always has a console.")
-def test_a_node_without_a_console_announces_none() -> None:
-    with running_cluster() as cluster:
+def test_a_node_without_a_console_announces_none(program: list[str]) -> None:
+    with running_cluster(program) as cluster:
         follower = cluster.nodes[cluster.leader(unanimous=True) - 1]
         assert json.loads(follower.get("/status"))["node"]["leader_console"] is None
         assert refusal(follower.http_url)[0] == 404
 
 
 @pytest.mark.slow
-def test_the_charts_begin_after_the_log_is_replayed(tmp_path: Path) -> None:
+def test_the_charts_begin_after_the_log_is_replayed(program: list[str], tmp_path: Path) -> None:
     def requests() -> list[float]:
         return json.loads(server.get("/console/overview"))["history"]["requests_per_s"]
 
-    with Server(http_host="localhost", data_dir=str(tmp_path)) as server:
+    with Server(program, http_host="localhost", data_dir=str(tmp_path)) as server:
         with flooder(server) as holder:
             holder.execute(acquire(1 + number, b"%d" % number) for number in range(1_000))
         server.kill()

@@ -70,9 +70,9 @@ def browser() -> Iterator[Any]:
         running.close()
 
 
-def patient_server(**settings: str) -> Server:
+def patient_server(program: list[str], **settings: str) -> Server:
     """Return a server that keeps the tests' silent clients connected while a browser loads."""
-    return Server(**CONSOLE, keepalive="1h", **settings)
+    return Server(program, **CONSOLE, keepalive="1h", **settings)
 
 
 class Opened:
@@ -129,13 +129,15 @@ def secret_file(tmp_path: Path) -> str:
     return str(path)
 
 
-def test_every_node_shows_all_keys_and_queues(browser: Any, secret_file: str) -> None:
+def test_every_node_shows_all_keys_and_queues(
+    program: list[str], browser: Any, secret_file: str
+) -> None:
     held = {f"orders/{number}": f"holder-{number % 5}" for number in range(HELD)}
     # 700 waiters queue for the same key. The rest each wait for a different key.
     keys = [42] * 700 + [1_000 + number for number in range(WAITERS - 700)]
     waiting = [(f"waiter-{at % 5}", f"orders/{key}") for at, key in enumerate(keys)]
     with (
-        running_cluster(http_host="localhost", admin_secret_file=secret_file) as cluster,
+        running_cluster(program, http_host="localhost", admin_secret_file=secret_file) as cluster,
         locks_in_use(cluster.url, held, waiting),
     ):
         filled = max(state(node)[0] for node in cluster.nodes)
@@ -195,12 +197,12 @@ def check_form(page: Any, *, has_axe: bool) -> None:
 
 
 def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
-    browser: Any, secret_file: str
+    program: list[str], browser: Any, secret_file: str
 ) -> None:
     held = {f"orders/{number}": f"holder-{number % 5}" for number in range(60)}
     waiting = [(f"waiter-{number % 5}", "orders/42") for number in range(10)]
     with (
-        Server(**CONSOLE, admin_secret_file=secret_file) as server,
+        Server(program, **CONSOLE, admin_secret_file=secret_file) as server,
         locks_in_use(server.url, held, waiting),
     ):
         opened = Opened(browser, server.http_url)
@@ -217,9 +219,11 @@ def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
         opened.close()
 
 
-def test_who_is_next_is_only_said_where_the_queue_begins(browser: Any, secret_file: str) -> None:
+def test_who_is_next_is_only_said_where_the_queue_begins(
+    program: list[str], browser: Any, secret_file: str
+) -> None:
     with (
-        patient_server(admin_secret_file=secret_file) as server,
+        patient_server(program, admin_secret_file=secret_file) as server,
         PlainClient(server.address, client_id=1) as holder,
         PlainClient(server.address, client_id=2, label="waiter-2;rust/1") as waiter,
     ):
@@ -240,8 +244,8 @@ def test_who_is_next_is_only_said_where_the_queue_begins(browser: Any, secret_fi
         opened.close()
 
 
-def test_keys_and_labels_stay_text(browser: Any) -> None:
-    with patient_server() as server:
+def test_keys_and_labels_stay_text(program: list[str], browser: Any) -> None:
+    with patient_server(program) as server:
         holder = PlainClient(server.address, label=EVIL_LABEL, client_id=1)
         token = holder.hold(EVIL_KEY)
         waiter = PlainClient(server.address, label="waiter-2;rust/1", client_id=2)
@@ -262,8 +266,8 @@ def test_keys_and_labels_stay_text(browser: Any) -> None:
         opened.close()
 
 
-def test_a_click_too_many_turns_only_one_page(browser: Any) -> None:
-    with patient_server() as server, PlainClient(server.address) as holder:
+def test_a_click_too_many_turns_only_one_page(program: list[str], browser: Any) -> None:
+    with patient_server(program) as server, PlainClient(server.address) as holder:
         for number in range(120):
             holder.hold(b"key-%03d" % number)
         opened = Opened(browser, server.http_url)
@@ -282,8 +286,8 @@ def test_a_click_too_many_turns_only_one_page(browser: Any) -> None:
         opened.close()
 
 
-def test_skipping_to_the_content_keeps_the_view(browser: Any) -> None:
-    with patient_server() as server:
+def test_skipping_to_the_content_keeps_the_view(program: list[str], browser: Any) -> None:
+    with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
         page = opened.show("keys")
         page.locator(".skip").focus()
@@ -297,12 +301,14 @@ def test_skipping_to_the_content_keeps_the_view(browser: Any) -> None:
 
 
 @pytest.mark.parametrize("view", ["", "keys"])
-def test_an_old_list_of_keys_says_how_old_it_is(browser: Any, view: str) -> None:
+def test_an_old_list_of_keys_says_how_old_it_is(
+    program: list[str], browser: Any, view: str
+) -> None:
     def grow_old(route: Any) -> None:
         answer = route.fetch()
         route.fulfill(response=answer, json=answer.json() | {"age_s": 90})
 
-    with patient_server() as server:
+    with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
         opened.page.route(re.compile(r"/console/keys\?"), grow_old)
         page = opened.show(view)
@@ -313,16 +319,18 @@ def test_an_old_list_of_keys_says_how_old_it_is(browser: Any, view: str) -> None
 
 
 @pytest.mark.parametrize("key", ["orders/42", "100%"])
-def test_a_link_to_a_key_may_be_decoded(browser: Any, key: str) -> None:
-    with patient_server() as server:
+def test_a_link_to_a_key_may_be_decoded(program: list[str], browser: Any, key: str) -> None:
+    with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
         opened.page.goto(f"{server.http_url}/#/keys/{key}")
         sync_api.expect(opened.page.locator("#view h1")).to_have_text(key)
         opened.close()
 
 
-def test_says_that_the_server_does_not_answer_and_dims_the_rest(browser: Any) -> None:
-    server = Server(**CONSOLE)
+def test_says_that_the_server_does_not_answer_and_dims_the_rest(
+    program: list[str], browser: Any
+) -> None:
+    server = Server(program, **CONSOLE)
     server.start()
     opened = Opened(browser, server.http_url)
     page = opened.show("")
@@ -338,8 +346,10 @@ def test_says_that_the_server_does_not_answer_and_dims_the_rest(browser: Any) ->
     server.stop()
 
 
-def test_a_proxy_that_cannot_reach_the_server_is_no_answer(browser: Any) -> None:
-    with patient_server() as server:
+def test_a_proxy_that_cannot_reach_the_server_is_no_answer(
+    program: list[str], browser: Any
+) -> None:
+    with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
         page = opened.show("")
         page.route(
@@ -353,8 +363,8 @@ def test_a_proxy_that_cannot_reach_the_server_is_no_answer(browser: Any) -> None
         opened.close()
 
 
-def test_says_why_it_shows_nothing(browser: Any) -> None:
-    with patient_server() as server:
+def test_says_why_it_shows_nothing(program: list[str], browser: Any) -> None:
+    with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
         text = "Only this machine can see keys."
         refusal = {"status": 403, "content_type": "text/plain", "body": text}
@@ -366,10 +376,10 @@ def test_says_why_it_shows_nothing(browser: Any) -> None:
         opened.close()
 
 
-def test_asks_for_the_token(browser: Any, tmp_path: Path) -> None:
+def test_asks_for_the_token(program: list[str], browser: Any, tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("0123456789abcdef")
-    with patient_server(http_token_file=str(token)) as server:
+    with patient_server(program, http_token_file=str(token)) as server:
         opened = Opened(browser, server.http_url)
         opened.page.clock.install()
         opened.page.goto(server.http_url)
@@ -389,8 +399,11 @@ def test_asks_for_the_token(browser: Any, tmp_path: Path) -> None:
         opened.close()
 
 
-def test_a_search_is_kept_in_the_url_and_opens_on_enter(browser: Any) -> None:
-    with patient_server() as server, PlainClient(server.address, label="billing-1;go/1") as holder:
+def test_a_search_is_kept_in_the_url_and_opens_on_enter(program: list[str], browser: Any) -> None:
+    with (
+        patient_server(program) as server,
+        PlainClient(server.address, label="billing-1;go/1") as holder,
+    ):
         for key in ("eu/注文/42", "注文/42", "注文/421"):
             holder.hold(key.encode())
         opened = Opened(browser, server.http_url)
@@ -415,8 +428,8 @@ def test_a_search_is_kept_in_the_url_and_opens_on_enter(browser: Any) -> None:
         opened.close()
 
 
-def test_a_pause_of_grants_is_shown_with_the_keys(browser: Any) -> None:
-    with patient_server(restart_grace="1h") as server:
+def test_a_pause_of_grants_is_shown_with_the_keys(program: list[str], browser: Any) -> None:
+    with patient_server(program, restart_grace="1h") as server:
         opened = Opened(browser, server.http_url)
         for view in ("", "keys", "keys/orders%2F42"):
             body = opened.show(view).locator("body")
@@ -425,8 +438,8 @@ def test_a_pause_of_grants_is_shown_with_the_keys(browser: Any) -> None:
         opened.close()
 
 
-def test_a_follower_links_to_the_console_of_the_leader(browser: Any) -> None:
-    with running_cluster(http_host="localhost") as cluster:
+def test_a_follower_links_to_the_console_of_the_leader(program: list[str], browser: Any) -> None:
+    with running_cluster(program, http_host="localhost") as cluster:
 
         def is_linked() -> bool:
             leader = cluster.leader(unanimous=True)
@@ -449,10 +462,10 @@ def test_a_follower_links_to_the_console_of_the_leader(browser: Any) -> None:
     ],
 )
 def test_a_follower_never_links_out_of_a_tunnel_or_tls(
-    browser: Any, origin: str, link: str | None
+    program: list[str], browser: Any, origin: str, link: str | None
 ) -> None:
     """The browser sends no request to `origin`: the test answers in its place."""
-    with running_cluster(**CONSOLE) as cluster:
+    with running_cluster(program, **CONSOLE) as cluster:
         leader = cluster.leading()
         follower = next(node for node in cluster.nodes if node is not leader)
 

@@ -30,10 +30,10 @@ NAMES = ["請求 サービス", "<img src=x>\u202e\u00adx", "שירות חיוב
 
 
 def test_one_of_many_holders_is_found_and_ended(
-    browser: Any, secret_file: str, tmp_path: Path
+    program: list[str], browser: Any, secret_file: str, tmp_path: Path
 ) -> None:
     with (
-        patient_server(admin_secret_file=secret_file) as server,
+        patient_server(program, admin_secret_file=secret_file) as server,
         PlainClient(server.address, version=5, label="importer 1;go/1") as waiter,
     ):
         clients = [ticketing.sync.connect(server.url, name=name) for name in NAMES]

@@ -33,8 +33,8 @@ QUERIES = (
 )
 
 
-def serving(program: list[str] | None = None, **settings: str) -> Server:
-    return Server(program=program, http_host="locks", keepalive="1h", **settings)
+def serving(program: list[str], **settings: str) -> Server:
+    return Server(program, http_host="locks", keepalive="1h", **settings)
 
 
 def masked(value: Any, *names: str) -> Any:
@@ -89,8 +89,8 @@ def test_both_servers_show_the_same(program: list[str], mode: str, tmp_path: Pat
 
 
 @pytest.mark.parametrize(("grace", "left"), [("90m59s", "1 h 30 min"), ("24h59m", "1 d")])
-def test_a_pause_is_explained(grace: str, left: str) -> None:
-    with serving(restart_grace=grace) as server:
+def test_a_pause_is_explained(program: list[str], grace: str, left: str) -> None:
+    with serving(program, restart_grace=grace) as server:
         paused = status(server)["grants_paused"]
     assert (paused["reason"], paused["left_s"] > 5_400) == ("restart_grace", True)
     assert paused["text"] == (
@@ -99,10 +99,10 @@ def test_a_pause_is_explained(grace: str, left: str) -> None:
     )
 
 
-def test_the_oldest_waiters_are_listed_with_the_tickets_that_block_them() -> None:
+def test_the_oldest_waiters_are_listed_with_the_tickets_that_block_them(program: list[str]) -> None:
     keys = [b"key-%d" % number for number in range(3 * ITEMS_MAX)]
     with (
-        serving() as server,
+        serving(program) as server,
         flooder(server) as holder,
         flooder(server) as waiter,
     ):
@@ -117,12 +117,12 @@ def test_the_oldest_waiters_are_listed_with_the_tickets_that_block_them() -> Non
 
 
 @only_ticketingd("The Python server limits only the number of items.")
-def test_the_largest_sets_end_a_list_early() -> None:
+def test_the_largest_sets_end_a_list_early(program: list[str]) -> None:
     def keys(number: int) -> list[bytes]:
         names = (b"%d/%d" % (number, key) for key in range(c.SET_KEYS_MAX))
         return [name.ljust(c.KEY_BYTES_MAX, b"\xff") for name in names]
 
-    with serving() as server, flooder(server) as holder:
+    with serving(program) as server, flooder(server) as holder:
         holder.execute(acquire(1 + number, *keys(number)) for number in range(ITEMS_MAX))
         shown = status(server)
     assert 1_000_000 < len(json.dumps(shown["tickets_listed"])) < 1_100_000

@@ -18,11 +18,11 @@ from ticketing_server.protocol import formats_gen as f
 
 from tests.patience import WAIT_S, wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import DAEMON_TOOL, REFERENCE_TOOL, admin
+from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
 from tests.programs.durable.test_directory_advice import write_newer
 from tests.programs.durable_servers import answer, contents, durable, holder_tokens
 from tests.programs.flood import release
-from tests.programs.marks import both_tools, starts_both, starts_none
+from tests.programs.marks import starts_both
 from tests.programs.released import test_released
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
 from tools.builds.released import COMMITS
@@ -47,7 +47,7 @@ def message(stderr: str) -> str:
 
 def refusal(command: list[str], path: Path, *words: str) -> tuple[int, str]:
     """Return a server's exit code, and its message."""
-    done = run(*PORTS, f"--data-dir={path}", *words, program=command)
+    done = run(command, *PORTS, f"--data-dir={path}", *words)
     return done.returncode, message(done.stderr)
 
 
@@ -119,12 +119,10 @@ def test_a_newer_directory_is_refused_untouched(
         assert contents(tmp_path) == before
 
 
-@starts_none
 @pytest.mark.parametrize("has_lock", [True, False])
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
-@both_tools
 def test_the_offline_commands_leave_a_newer_directory_untouched(
-    what: str, has_lock: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tool: Tool, what: str, has_lock: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = write_untidy_newer(tmp_path, what, has_lock=has_lock)
     for words in (
@@ -132,20 +130,18 @@ def test_the_offline_commands_leave_a_newer_directory_untouched(
         ["grow", "--slots=3", "--slot=0"],
         ["restore", f"--snapshot={FIXTURES / COMMITS[-1] / 'backup'}"],
     ):
-        assert admin([*words, f"--data-dir={tmp_path}"]) == 4
+        assert tool.run([*words, f"--data-dir={tmp_path}"]) == 4
         assert contents(tmp_path) == before
         assert "Start the newer release again" in capsys.readouterr().err
 
 
-@starts_none
 @pytest.mark.parametrize("what", ["table", "snapshot"])
-@both_tools
 def test_a_newer_backup_is_called_that(
-    what: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tool: Tool, what: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write_newer(tmp_path / "old", what)
     words = [f"--snapshot={snapshot(tmp_path / 'old')}", f"--data-dir={tmp_path}/new"]
-    assert admin(["restore", *words]) == 4
+    assert tool.run(["restore", *words]) == 4
     assert "is from a newer release" in capsys.readouterr().err
 
 
@@ -220,20 +216,21 @@ def test_missing_permissions(name: str, program: list[str], tmp_path: Path) -> N
     assert refusal([*plain, *program], tmp_path) == expected
 
 
-@both_tools
-def test_a_directory_in_use(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    with durable(tmp_path) as server:
+def test_a_directory_in_use(
+    program: list[str], tool: Tool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with durable(program, tmp_path) as server:
         wait_until_ready(server)
         code, text = both_refuse(ticketingd(), tmp_path, tmp_path / "nothing", capsys)
         assert (code, "is in use by another process" in text) == (4, True)
         assert refusal(PYTHON, tmp_path) == (code, text)
-        assert admin(["recover", "--data-dir", str(tmp_path), "--yes"]) == 4
+        assert tool.run(["recover", "--data-dir", str(tmp_path), "--yes"]) == 4
         assert answer(server, b"key") == c.REPLY_GRANTED
 
 
 def events(server: Server) -> list[dict[str, object]]:
     """Return the warnings and errors in a JSON log, without their times and the tool's name."""
-    log = server.log.replace(DAEMON_TOOL, REFERENCE_TOOL)
+    log = server.log.replace(RUST_TOOL.name, PYTHON_TOOL.name)
     lines = [json.loads(line) for line in log.splitlines()]
     return [line | {"time": ""} for line in lines if line["level"] in ("warning", "error")]
 
@@ -243,7 +240,7 @@ def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(
     program: list[str], tmp_path: Path
 ) -> None:
     path, torn = tmp_path / "data", tmp_path / "torn"
-    with durable(torn) as server, PlainClient(server.address) as client:
+    with durable(program, torn) as server, PlainClient(server.address) as client:
         client.hold(b"whole")
         client.hold(b"torn")
         server.kill()
@@ -256,7 +253,7 @@ def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(
         shutil.copytree(torn, path)
         assert refusal(command, path, "--check")[0] == 0
         assert contents(path) == {path / old.name: data for old, data in contents(torn).items()}
-        with durable(path, command, log_format="json") as server:
+        with durable(command, path, log_format="json") as server:
             assert answer(server, b"whole") == c.REPLY_TIMED_OUT
             assert answer(server, b"torn") == c.REPLY_GRANTED
             server.terminate()
@@ -272,7 +269,7 @@ def test_a_new_directory_and_a_restart(program: list[str], tmp_path: Path) -> No
     path, results = tmp_path / "data", []
     for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
-        with closing(durable(path, command, log_format="json", restart_grace="1h")) as server:
+        with closing(durable(command, path, log_format="json", restart_grace="1h")) as server:
             for _ in range(2):
                 server.start()
                 assert answer(server, b"key") == c.REPLY_TIMED_OUT
@@ -298,8 +295,8 @@ def test_a_data_directory_adds_the_same_metrics(program: list[str], tmp_path: Pa
 
     added = []
     for number, command in enumerate((PYTHON, program)):
-        in_memory = Server(program=command)
-        added.append(series(durable(tmp_path / str(number), command)) - series(in_memory))
+        in_memory = Server(command)
+        added.append(series(durable(command, tmp_path / str(number))) - series(in_memory))
     assert "ticketing_wal_bytes" in added[0]
     assert added[1] == added[0]
 
@@ -307,9 +304,8 @@ def test_a_data_directory_adds_the_same_metrics(program: list[str], tmp_path: Pa
 @starts_both
 @pytest.mark.parametrize("name", ["durable", "backup"])
 @pytest.mark.parametrize("commit", test_released.WRITERS)
-@both_tools
 def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
-    commit: str, name: str, tmp_path: Path
+    program: list[str], tool: Tool, commit: str, name: str, tmp_path: Path
 ) -> None:
     path, expected = tmp_path / "data", test_released.EXPECTED[commit][name]
     path.mkdir()
@@ -317,7 +313,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
         test_released.unpack(commit, name, path, 1)
     else:
         words = ["--snapshot", str(FIXTURES / commit / name), "--data-dir", str(path)]
-        assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+        assert tool.run(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
     tokens: dict[bytes, list[int]] = {}
     for ticket in expected["tickets"]:
         for key in ticket["keys"]:
@@ -325,7 +321,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
             tokens.setdefault(unescaped, []).append(int(ticket["token"]))
     access = access_settings(commit, tmp_path)
     with (
-        durable(path, reattach_grace="1d", **access) as server,
+        durable(program, path, reattach_grace="1d", **access) as server,
         PlainClient(server.address, secret_of(commit), version=5) as client,
     ):
         for key, held_by in tokens.items():
@@ -337,20 +333,19 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
         assert token > int(expected["last_token"])
         client.socket.sendall(release(2, token, b"new"))
         assert client.read_frame()[0] == c.REPLY_RELEASED
-    with durable(path, PYTHON, **SETTINGS, **access) as reference:
+    with durable(PYTHON, path, **SETTINGS, **access) as reference:
         test_released.expect(commit, name, reference.url, lambda: reference)
 
 
 @starts_both
-@both_tools
-def test_a_restore_pauses_grants(program: list[str], tmp_path: Path) -> None:
+def test_a_restore_pauses_grants(tool: Tool, program: list[str], tmp_path: Path) -> None:
     path, written, results = tmp_path / "data", tmp_path / "written", []
     words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
-    assert admin(["restore", "--data-dir", str(written), "--restart-grace", "1h", *words]) == 0
+    assert tool.run(["restore", "--data-dir", str(written), "--restart-grace", "1h", *words]) == 0
     for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(written, path)
-        with durable(path, command, log_format="json") as server:
+        with durable(command, path, log_format="json") as server:
             assert answer(server, b"free") == c.REPLY_TIMED_OUT
             assert 3_000 < gauge(server, 'grants_paused_seconds{reason="restore"}') <= 3_600
             tickets = gauge(server, "tickets")
@@ -361,14 +356,15 @@ def test_a_restore_pauses_grants(program: list[str], tmp_path: Path) -> None:
     assert results[1] == results[0]
 
 
-@both_tools
-def test_recover_ends_the_pause_of_a_restore(tmp_path: Path) -> None:
+def test_recover_ends_the_pause_of_a_restore(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
-    assert admin(["restore", "--data-dir", str(tmp_path), *words]) == 0
-    with durable(tmp_path) as server:
+    assert tool.run(["restore", "--data-dir", str(tmp_path), *words]) == 0
+    with durable(program, tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_TIMED_OUT
         server.logs("admin recover` with a shorter --restart-grace")
-    assert admin(["recover", "--data-dir", str(tmp_path), "--yes", "--restart-grace", "0"]) == 0
-    with durable(tmp_path) as server:
+    assert tool.run(["recover", "--data-dir", str(tmp_path), "--yes", "--restart-grace", "0"]) == 0
+    with durable(program, tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_GRANTED
         assert answer(server, b"orders/42") == c.REPLY_TIMED_OUT

@@ -35,9 +35,9 @@ def syncs(server: Server, fault: str) -> AbstractContextManager[None]:
     return injected(server.pid, "fsync,fdatasync", fault)
 
 
-def test_nothing_is_answered_before_it_is_on_disk(tmp_path: Path) -> None:
+def test_nothing_is_answered_before_it_is_on_disk(program: list[str], tmp_path: Path) -> None:
     with (
-        durable(tmp_path) as server,
+        durable(program, tmp_path) as server,
         PlainClient(server.address) as holder,
         PlainClient(server.address, client_id=2) as waiter,
         PlainClient(server.address, client_id=3) as newcomer,
@@ -58,8 +58,10 @@ def test_nothing_is_answered_before_it_is_on_disk(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @only_ticketingd("tests/driver has the Python server's test.")
-def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(tmp_path: Path) -> None:
-    with durable(tmp_path) as server, PlainClient(server.address) as client:
+def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(
+    program: list[str], tmp_path: Path
+) -> None:
+    with durable(program, tmp_path) as server, PlainClient(server.address) as client:
         client.hold(b"key", HOUR_MS)
         with syncs(server, "delay_enter=600s"):
             client.acquire(b"other")
@@ -73,8 +75,10 @@ def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(("error", "text"), [("EIO", "Input/output"), ("ENOSPC", "No space left")])
-def test_a_failed_sync_is_never_tried_again(error: str, text: str, tmp_path: Path) -> None:
-    with durable(tmp_path) as server, PlainClient(server.address) as client:
+def test_a_failed_sync_is_never_tried_again(
+    program: list[str], error: str, text: str, tmp_path: Path
+) -> None:
+    with durable(program, tmp_path) as server, PlainClient(server.address) as client:
         client.hold(b"key", HOUR_MS)
         with syncs(server, f"error={error}:when=1"):
             client.acquire(b"other")
@@ -107,7 +111,7 @@ def grow_until_snapshot(server: Server, path: Path) -> Path:
 def test_a_snapshot_replaces_the_log(
     fill, tickets: int, waiters: int, program: list[str], tmp_path: Path
 ) -> None:
-    with durable(tmp_path, **KEEPS_WAITERS) as server:
+    with durable(program, tmp_path, **KEEPS_WAITERS) as server:
         if fill:
             fill(server)
         # The second snapshot builds on the first.
@@ -129,8 +133,8 @@ def test_a_snapshot_replaces_the_log(
 
 @pytest.mark.slow
 @only_ticketingd("tests/driver has the Python server's test.")
-def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path) -> None:
-    with durable(tmp_path, **KEEPS_WAITERS) as server:
+def test_a_damaged_snapshot_is_replaced_from_memory(program: list[str], tmp_path: Path) -> None:
+    with durable(program, tmp_path, **KEEPS_WAITERS) as server:
         make_queue_long(server)
         file = grow_until_snapshot(server, tmp_path)
         server.terminate()
@@ -145,8 +149,10 @@ def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("grace", ["1h", "1ms"])
-def test_a_waiter_keeps_its_place_for_the_failover_grace(grace: str, tmp_path: Path) -> None:
-    with durable(tmp_path, failover_grace=grace) as server:
+def test_a_waiter_keeps_its_place_for_the_failover_grace(
+    program: list[str], grace: str, tmp_path: Path
+) -> None:
+    with durable(program, tmp_path, failover_grace=grace) as server:
         with (
             PlainClient(server.address) as holder,
             PlainClient(server.address, client_id=2) as first,
@@ -171,8 +177,8 @@ def test_a_waiter_keeps_its_place_for_the_failover_grace(grace: str, tmp_path: P
                 assert first.hold(b"key") > token
 
 
-def test_sigterm_keeps_tickets_and_waiters(tmp_path: Path) -> None:
-    with durable(tmp_path, reattach_grace="1h") as server:
+def test_sigterm_keeps_tickets_and_waiters(program: list[str], tmp_path: Path) -> None:
+    with durable(program, tmp_path, reattach_grace="1h") as server:
         with flooder(server) as client:
             assert client.execute([acquire(1, b"key"), acquire(2, b"key")]) == b"A"
             server.send_signal(signal.SIGTERM)
@@ -183,11 +189,11 @@ def test_sigterm_keeps_tickets_and_waiters(tmp_path: Path) -> None:
         assert not list(tmp_path.glob("torn*"))
 
 
-def test_with_too_many_held_keys_no_waiter_may_add_one(tmp_path: Path) -> None:
-    with durable(tmp_path) as server, flooder(server) as client:
+def test_with_too_many_held_keys_no_waiter_may_add_one(program: list[str], tmp_path: Path) -> None:
+    with durable(program, tmp_path) as server, flooder(server) as client:
         assert client.execute(acquire(1 + key, b"%d" % key) for key in range(3)) == b"AAA"
     with (
-        durable(tmp_path, max_memory="256MiB", max_held_keys="2") as server,
+        durable(program, tmp_path, max_memory="256MiB", max_held_keys="2") as server,
         flooder(server) as client,
     ):
         adds_key = acquire(1, b"0", b"new", wait_ms=0)

@@ -13,7 +13,7 @@ from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import eventually, readiness, wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import admin, back_up
+from tests.programs.admin_tool import PYTHON_TOOL, back_up
 from tests.programs.durable_servers import answer, durable
 from tests.programs.flood import CLIENT_IDS
 from tests.programs.servers import CONSOLE, Cluster, Server, run, status
@@ -27,9 +27,9 @@ def extend(server: Server, key: bytes, token: int) -> int:
     return kind
 
 
-def made(path: Path) -> Path:
+def made(program: list[str], path: Path) -> Path:
     path.mkdir(parents=True)
-    with Server(data_dir=str(path)) as server:
+    with Server(program, data_dir=str(path)) as server:
         wait_until_ready(server)
     return path
 
@@ -37,31 +37,36 @@ def made(path: Path) -> Path:
 class TestNestedDirectories:
     @pytest.mark.parametrize("new", ["data/node0", "data/empty", "data/empty/deep", "link/a", "."])
     def test_none_is_created_inside_or_directly_above_another(
-        self, new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+        self, program: list[str], new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        old, path = made(tmp_path / "data"), str(tmp_path / new)
+        old, path = made(program, tmp_path / "data"), str(tmp_path / new)
         (old / "empty").mkdir()
         (tmp_path / "link").symlink_to(old / "empty")
-        with Server(data_dir=str(old), admin_listen="127.0.0.1:0") as server:
+        with Server(program, data_dir=str(old), admin_listen="127.0.0.1:0") as server:
             back_up(server, tmp_path / "backup")
         before = sorted(tmp_path.rglob("*"))
-        assert f"--data-dir {old}" in Server(data_dir=path).refusal()
-        checked = run("--check", "--listen", "127.0.0.1:0", "--data-dir", path)
+        assert f"--data-dir {old}" in Server(program, data_dir=path).refusal()
+        checked = run(program, "--check", "--listen", "127.0.0.1:0", "--data-dir", path)
         assert (checked.returncode, f"the data directory {old}" in checked.stderr) == (4, True)
-        assert admin(["restore", "--snapshot", str(tmp_path / "backup"), "--data-dir", path]) == 4
+        assert (
+            PYTHON_TOOL.run(["restore", "--snapshot", str(tmp_path / "backup"), "--data-dir", path])
+            == 4
+        )
         assert f"the data directory {old}" in capsys.readouterr().err
         assert sorted(tmp_path.rglob("*")) == before
 
-    def test_those_that_exist_keep_opening(self, tmp_path: Path) -> None:
-        outer = made(tmp_path / "outer")
-        inner = made(tmp_path / "inner").rename(outer / "node0")
+    def test_those_that_exist_keep_opening(self, program: list[str], tmp_path: Path) -> None:
+        outer = made(program, tmp_path / "outer")
+        inner = made(program, tmp_path / "inner").rename(outer / "node0")
         for path in (outer, inner):
-            with Server(data_dir=str(path)) as server:
+            with Server(program, data_dir=str(path)) as server:
                 assert answer(server, b"key") == c.REPLY_GRANTED
 
-    def test_another_program_s_file_named_identity_is_no_obstacle(self, tmp_path: Path) -> None:
+    def test_another_program_s_file_named_identity_is_no_obstacle(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         (tmp_path / "identity").write_text("a key for ssh")
-        made(tmp_path / "data")
+        made(program, tmp_path / "data")
 
 
 def remove_files(path: Path) -> None:
@@ -77,9 +82,9 @@ def move(path: Path) -> None:
 class TestDeletedWhileRunning:
     @pytest.mark.parametrize("lose", [shutil.rmtree, remove_files, move])
     def test_a_single_server_stays_refuses_and_says_how_long_to_wait(
-        self, lose: Callable[[Path], None], tmp_path: Path
+        self, program: list[str], lose: Callable[[Path], None], tmp_path: Path
     ) -> None:
-        with Server(data_dir=str(tmp_path / "data")) as server:
+        with Server(program, data_dir=str(tmp_path / "data")) as server:
             with PlainClient(server.address) as holder:
                 holder.hold(b"short", lease_ms=1_000)
                 holder.hold(b"long", lease_ms=3_600_000)
@@ -98,20 +103,20 @@ class TestDeletedWhileRunning:
             assert server.get("/healthz")
             assert server.alive
 
-    def test_an_idle_server_notices_too(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path / "data")) as server:
+    def test_an_idle_server_notices_too(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program, data_dir=str(tmp_path / "data")) as server:
             wait_until_ready(server)
             shutil.rmtree(tmp_path / "data")
             eventually(lambda: "can be restarted now" in readiness(server), "it says so", 20)
 
-    def test_the_wait_covers_a_running_pause(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path / "data"), restart_grace="1h") as server:
+    def test_the_wait_covers_a_running_pause(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program, data_dir=str(tmp_path / "data"), restart_grace="1h") as server:
             wait_until_ready(server)
             shutil.rmtree(tmp_path / "data")
             eventually(lambda: re.search(r"wait 3\d\d\d s", readiness(server)), "it says so", 20)
 
-    def test_a_cluster_node_exits(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path) as cluster:
+    def test_a_cluster_node_exits(self, program: list[str], tmp_path: Path) -> None:
+        with Cluster(program, tmp_path) as cluster:
             cluster.launch(0, 1, 2)
             cluster.leading()
             cluster.wipe(1)
@@ -120,25 +125,33 @@ class TestDeletedWhileRunning:
 
 
 class TestNewData:
-    def test_the_banner_and_the_log_say_when_a_directory_is_new(self, tmp_path: Path) -> None:
+    def test_the_banner_and_the_log_say_when_a_directory_is_new(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         for is_new in (True, False):
-            with durable(tmp_path) as server:
+            with durable(program, tmp_path) as server:
                 wait_until_ready(server)
             assert bool(server.logged("^  .* is new")) == is_new
             assert bool(server.logged("new_data_dir")) == is_new
 
-    def test_a_new_single_server_pauses_even_across_a_restart(self, tmp_path: Path) -> None:
+    def test_a_new_single_server_pauses_even_across_a_restart(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         for _ in range(2):
-            with Server(data_dir=str(tmp_path), restart_grace="1h") as server:
+            with Server(program, data_dir=str(tmp_path), restart_grace="1h") as server:
                 assert answer(server, b"key") == c.REPLY_TIMED_OUT
                 assert status(server)["grants_paused"]["reason"] == "restart_grace"
 
-    def test_a_server_with_data_does_not_pause(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(made(tmp_path / "data")), restart_grace="1h") as server:
+    def test_a_server_with_data_does_not_pause(self, program: list[str], tmp_path: Path) -> None:
+        with Server(
+            program, data_dir=str(made(program, tmp_path / "data")), restart_grace="1h"
+        ) as server:
             assert answer(server, b"key") == c.REPLY_GRANTED
 
-    def test_a_new_cluster_pauses_if_any_node_asks_for_it(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path) as cluster:
+    def test_a_new_cluster_pauses_if_any_node_asks_for_it(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
+        with Cluster(program, tmp_path) as cluster:
             cluster.launch(0, 1)
             cluster.launch(2, restart_grace="1h")
             assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
@@ -149,8 +162,8 @@ class TestNewData:
             assert answer(cluster.leading(), b"key") == c.REPLY_TIMED_OUT
 
     @pytest.mark.slow
-    def test_a_node_that_joins_pauses_nothing(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path) as cluster:
+    def test_a_node_that_joins_pauses_nothing(self, program: list[str], tmp_path: Path) -> None:
+        with Cluster(program, tmp_path) as cluster:
             cluster.launch(0, 1, 2)
             cluster.leading()
             cluster.stop(0)
@@ -164,30 +177,32 @@ class TestGraceTooShort:
     @pytest.mark.parametrize("is_durable", [False, True])
     @pytest.mark.parametrize(("grace", "warns"), [("0", True), ("1ms", True), ("1h", False)])
     def test_an_old_token_is_reported_once_grants_have_begun(
-        self, is_durable: bool, grace: str, warns: bool, tmp_path: Path
+        self, program: list[str], is_durable: bool, grace: str, warns: bool, tmp_path: Path
     ) -> None:
-        with Server() as old, PlainClient(old.address) as holder:
+        with Server(program) as old, PlainClient(old.address) as holder:
             token = holder.hold(b"key")
         settings = {"data_dir": str(tmp_path)} if is_durable else {}
-        with Server(**CONSOLE, restart_grace=grace, **settings) as server:
+        with Server(program, **CONSOLE, restart_grace=grace, **settings) as server:
             wait_until_ready(server)
             eventually(lambda: bool(status(server)["grants_paused"]) != warns, "grants begin")
             assert extend(server, b"key", token) == c.REPLY_NOT_HELD
         line = server.logged("grace_too_short")
         assert (str(token) in line and "--restart-grace" in line) == warns
 
-    def test_a_token_of_the_same_data_is_not_reported(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path)) as first, PlainClient(first.address) as holder:
+    def test_a_token_of_the_same_data_is_not_reported(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
+        with Server(program, data_dir=str(tmp_path)) as first, PlainClient(first.address) as holder:
             token = holder.hold(b"key")
             assert extend(first, b"other", token) == c.REPLY_NOT_HELD
-        with Server(data_dir=str(tmp_path)) as second:
+        with Server(program, data_dir=str(tmp_path)) as second:
             assert extend(second, b"other", token) == c.REPLY_NOT_HELD
         assert not first.logged("grace_too_short") + second.logged("grace_too_short")
 
-    def test_a_new_cluster_reports_it_too(self, tmp_path: Path) -> None:
-        with Server() as old, PlainClient(old.address) as holder:
+    def test_a_new_cluster_reports_it_too(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program) as old, PlainClient(old.address) as holder:
             token = holder.hold(b"key")
-        with Cluster(tmp_path) as cluster:
+        with Cluster(program, tmp_path) as cluster:
             cluster.launch(0, 1, 2)
             leader = cluster.leading()
             assert extend(leader, b"key", token) == c.REPLY_NOT_HELD

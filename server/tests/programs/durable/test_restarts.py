@@ -22,9 +22,11 @@ PORTS = ("--listen=127.0.0.1:0", "--http-listen=off")
 
 
 class TestDurable:
-    def test_what_a_client_was_told_survives_kill_9(self, tmp_path: Path) -> None:
+    def test_what_a_client_was_told_survives_kill_9(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         listen = f"127.0.0.1:{free_ports(1)[0]}"
-        with Server(SECRET, listen=listen, data_dir=str(tmp_path / "data")) as server:
+        with Server(program, SECRET, listen=listen, data_dir=str(tmp_path / "data")) as server:
             with ticketing.sync.connect(server.url, secret=SECRET) as client:
                 held = client.acquire("held", lease=600.0)
                 freed = client.acquire("freed")
@@ -41,9 +43,9 @@ class TestDurable:
                     assert taken.token > again.token
             assert server.values("mode") == ["durable"]
 
-    def test_it_is_standalone_on_the_wire(self, tmp_path: Path) -> None:
+    def test_it_is_standalone_on_the_wire(self, program: list[str], tmp_path: Path) -> None:
         with (
-            Server(SECRET, data_dir=str(tmp_path)) as server,
+            Server(program, SECRET, data_dir=str(tmp_path)) as server,
             PlainClient(server.address, SECRET) as client,
         ):
             mode, slot = client.greeting[8], client.greeting[9]
@@ -52,14 +54,16 @@ class TestDurable:
             assert client.welcome[3:35] == bytes(32)
             client.hold(b"key")
 
-    def test_its_status_page_names_the_mode(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path)) as server:
+    def test_its_status_page_names_the_mode(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program, data_dir=str(tmp_path)) as server:
             wait_until_ready(server)
             assert status(server)["mode"] == "durable"
             assert status(server)["node"]["role"] == "leader"
 
-    def test_a_failing_disk_ends_the_process_with_5(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path / "data")) as server:
+    def test_a_failing_disk_ends_the_process_with_5(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
+        with Server(program, data_dir=str(tmp_path / "data")) as server:
             with PlainClient(server.address) as client:
                 client.hold(b"before")
                 # From now on, any write beyond this file offset fails.
@@ -72,53 +76,61 @@ class TestDurable:
 
 
 class TestDataDirRefused:
-    def refusal(self, *argv: str) -> str:
-        done = run(*PORTS, *argv)
+    def refusal(self, program: list[str], *argv: str) -> str:
+        done = run(program, *PORTS, *argv)
         assert done.returncode == 4, done
         return done.stderr
 
-    def test_one_that_is_in_use(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path)):
-            assert "is in use by another process" in self.refusal("--data-dir", str(tmp_path))
-            assert "is in use" in self.refusal("--data-dir", str(tmp_path), "--check")
+    def test_one_that_is_in_use(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program, data_dir=str(tmp_path)):
+            assert "is in use by another process" in self.refusal(
+                program, "--data-dir", str(tmp_path)
+            )
+            assert "is in use" in self.refusal(program, "--data-dir", str(tmp_path), "--check")
 
-    def test_one_of_another_place(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path)):
+    def test_one_of_another_place(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program, data_dir=str(tmp_path)):
             pass
         nodes = ",".join(f"127.0.0.1:{at}/127.0.0.1:{at + 3}" for at in (7_001, 7_002, 7_003))
-        text = self.refusal("--data-dir", str(tmp_path), "--cluster", nodes, "--slot", "1")
+        text = self.refusal(program, "--data-dir", str(tmp_path), "--cluster", nodes, "--slot", "1")
         assert "belongs to a server without a cluster, not to a cluster of 3" in text
 
-    def test_an_address_for_peers_that_is_taken_is_named(self, tmp_path: Path) -> None:
+    def test_an_address_for_peers_that_is_taken_is_named(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         with socket.socket() as taken:
             taken.bind(("127.0.0.1", 0))
             taken.listen()
             port = taken.getsockname()[1]
             nodes = f"127.0.0.1:{port}/127.0.0.1:1,127.0.0.1:2/127.0.0.1:3,127.0.0.1:4/127.0.0.1:5"
-            done = run(*PORTS, "--data-dir", str(tmp_path), "--cluster", nodes, "--slot", "0")
+            done = run(
+                program, *PORTS, "--data-dir", str(tmp_path), "--cluster", nodes, "--slot", "0"
+            )
         assert done.returncode == 3
         # Advice to use port 0 would follow on another line.
         last_line = done.stderr.splitlines()[-1]
-        assert last_line.startswith(f"{program_name()}: --peer-listen 127.0.0.1:{port}: ")
+        assert last_line.startswith(f"{program_name(program)}: --peer-listen 127.0.0.1:{port}: ")
         assert "Traceback" not in done.stderr
 
-    def test_one_that_is_damaged(self, tmp_path: Path) -> None:
-        with Server(data_dir=str(tmp_path)):
+    def test_one_that_is_damaged(self, program: list[str], tmp_path: Path) -> None:
+        with Server(program, data_dir=str(tmp_path)):
             pass
         path = tmp_path / "identity"
         path.write_bytes(path.read_bytes()[:-1] + b"x")
-        assert "move this directory away" in self.refusal("--data-dir", str(tmp_path))
+        assert "move this directory away" in self.refusal(program, "--data-dir", str(tmp_path))
 
-    def test_check_finds_what_a_start_would_and_touches_nothing(self, tmp_path: Path) -> None:
+    def test_check_finds_what_a_start_would_and_touches_nothing(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         def check(path: Path) -> subprocess.CompletedProcess[str]:
-            return run(*PORTS, "--data-dir", str(path), "--check")
+            return run(program, *PORTS, "--data-dir", str(path), "--check")
 
         def content(path: Path) -> dict[str, bytes]:
             return {found.name: found.read_bytes() for found in path.iterdir()}
 
         used, empty = tmp_path / "used", tmp_path / "empty"
         empty.mkdir()
-        with Server(data_dir=str(used)) as server, PlainClient(server.address) as client:
+        with Server(program, data_dir=str(used)) as server, PlainClient(server.address) as client:
             client.hold(b"key")
         before = content(used)
         assert check(used).returncode == check(empty).returncode == 0
@@ -129,23 +141,25 @@ class TestDataDirRefused:
         assert done.returncode == 4, done
         assert content(used).keys() == before.keys() - {"wal-000000000001"}
 
-    def test_check_makes_no_directory(self, tmp_path: Path) -> None:
+    def test_check_makes_no_directory(self, program: list[str], tmp_path: Path) -> None:
         path = tmp_path / "new"
-        done = run(*PORTS, "--data-dir", str(path), "--check")
-        assert (done.returncode, done.stdout) == (0, f"{program_name()} would start\n")
+        done = run(program, *PORTS, "--data-dir", str(path), "--check")
+        assert (done.returncode, done.stdout) == (0, f"{program_name(program)} would start\n")
         assert not path.exists()
 
 
-def test_a_restored_server_says_for_how_long_it_grants_nothing(tmp_path: Path) -> None:
+def test_a_restored_server_says_for_how_long_it_grants_nothing(
+    program: list[str], tmp_path: Path
+) -> None:
     replica = Replica()
     replica.index = 1
     replica.table.hold_grants_until(3_600_000_000_000)
     write_snapshot(tmp_path, replica)
-    with durable(tmp_path) as server:
+    with durable(program, tmp_path) as server:
         server.logs(r"granted for 3[56]\d\d s")
         assert 3_500 < status(server)["node"]["grants_held_s"] <= 3_600
 
 
-def test_a_snapshot_that_can_not_be_read_is_refused(tmp_path: Path) -> None:
+def test_a_snapshot_that_can_not_be_read_is_refused(program: list[str], tmp_path: Path) -> None:
     write_snapshot(tmp_path, Replica(), index=9)
-    assert "at entry 9, but its table is at entry 0" in durable(tmp_path).refusal()
+    assert "at entry 9, but its table is at entry 0" in durable(program, tmp_path).refusal()

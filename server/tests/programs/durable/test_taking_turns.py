@@ -19,7 +19,7 @@ from ticketing_server.protocol import formats_gen as f
 
 from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import admin
+from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.durable_servers import FILLER, durable, holder_tokens, inspect, make_table_large
 from tests.programs.flood import acquire, flooder, release
 from tests.programs.marks import starts_both
@@ -92,7 +92,7 @@ def with_high_tokens(path: Path) -> None:
     """Create a directory whose tokens are ahead of the clock, which would hide a lost counter."""
     backup = FIXTURES / COMMITS[-1] / "backup"
     words = [f"--snapshot={backup}", "--slots=1", "--restart-grace=0", f"--tokens-above={1 << 62}"]
-    assert admin(["restore", f"--data-dir={path}", *words]) == 0
+    assert PYTHON_TOOL.run(["restore", f"--data-dir={path}", *words]) == 0
 
 
 def until_killed(server: Server, step: Callable[[PlainClient], object]) -> None:
@@ -175,7 +175,7 @@ def test_no_grant_is_lost_and_no_token_falls(
     reading_s: dict[str, float] = {}
     for turn, moment in enumerate(moments[:turns]):
         name = list(commands)[turn % 2]
-        with closing(durable(tmp_path, commands[name])) as server:
+        with closing(durable(commands[name], tmp_path)) as server:
             begin_to_read(server, tmp_path)
             if moment == "start-up":
                 time.sleep(random.uniform(0, reading_s[name]))
@@ -194,20 +194,22 @@ def test_no_grant_is_lost_and_no_token_falls(
             assert not +ledger.faults, f"in turn {turn}:\n{server.log}"
         kills.update([f"{name} in {moment}", *leftovers(tmp_path)])
     for command in commands.values():
-        with durable(tmp_path, command) as server, flooder(server) as client:
+        with durable(command, tmp_path) as server, flooder(server) as client:
             ledger.check(server)
             ledger.work(client)
     print(f"\n{turns} kills: {dict(sorted(kills.items()))}\n{dict(ledger.counts)}")
     assert not +ledger.faults
 
 
-def test_the_ledger_notices_a_directory_that_was_set_back(tmp_path: Path) -> None:
+def test_the_ledger_notices_a_directory_that_was_set_back(
+    program: list[str], tmp_path: Path
+) -> None:
     path, copy, ledger = tmp_path / "data", tmp_path / "copy", Ledger()
     with_high_tokens(path)
     shutil.copytree(path, copy)
     for directory in (path, copy):
         assert not +ledger.faults
-        with durable(directory) as server, flooder(server) as client:
+        with durable(program, directory) as server, flooder(server) as client:
             ledger.check(server)
             ledger.work(client)
     assert set(+ledger.faults) == {"lost grants", "fallen tokens"}

@@ -22,9 +22,9 @@ FAILED = f"the DNS look-up of {NAME} failed: Temporary failure in name resolutio
 
 
 @pytest.fixture
-def named(stack: ExitStack, tmp_path: Path) -> Beside:
+def named(program: list[str], stack: ExitStack, tmp_path: Path) -> Beside:
     """A node that knows its peer only as `NAME`."""
-    return Beside(stack, tmp_path, 0, NAME)
+    return Beside(program, stack, tmp_path, 0, NAME)
 
 
 @pytest.fixture
@@ -103,8 +103,9 @@ def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> Serve
     """Start a real node in slot 1."""
     beside.listener.close()
     peer = Server(
-        env={CLUSTER_SECRET_ENV: CLUSTER_SECRET}, cluster=beside.members.replace(NAME, "127.0.0.1"),
-        program=PYTHON, slot="1", data_dir=str(beside.data.with_name("peer")),
+        PYTHON, env={CLUSTER_SECRET_ENV: CLUSTER_SECRET},
+        cluster=beside.members.replace(NAME, "127.0.0.1"),
+        slot="1", data_dir=str(beside.data.with_name("peer")),
     )  # fmt: skip
     peer.arguments = arguments
     stack.enter_context(closing(peer)).start()
@@ -144,12 +145,12 @@ def test_a_certificate_must_contain_the_name_not_its_address(
     ],
 )
 def test_tls_needs_one_authority_at_both_ends(
-    slot: int, own: str, theirs: str, event: str, text: str, stack: ExitStack,
+    program: list[str], slot: int, own: str, theirs: str, event: str, text: str, stack: ExitStack,
     tmp_path: Path) -> None:  # fmt: skip
     (tmp_path / "foreign").mkdir()
     good, foreign = make_certificates(tmp_path), make_certificates(tmp_path / "foreign")
     flags = {"none": [], "good": tls_flags(good, good), "foreign": tls_flags(foreign, good)}
-    beside = Beside(stack, tmp_path, slot)
+    beside = Beside(program, stack, tmp_path, slot)
     beside.node.arguments = flags[own]
     peer = python_peer(stack, beside, flags[theirs])
     beside.node.start()

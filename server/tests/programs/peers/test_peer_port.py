@@ -39,9 +39,9 @@ OFFER = frames.encode_snapshot(InstallSnapshot(0, 0, 6, SNAPSHOT, 1), 3)
 
 
 @pytest.fixture
-def unstarted(request, tmp_path: Path) -> Iterator[Beside]:
+def unstarted(program: list[str], request, tmp_path: Path) -> Iterator[Beside]:
     with ExitStack() as stack:
-        made = Beside(stack, tmp_path, getattr(request, "param", 2))
+        made = Beside(program, stack, tmp_path, getattr(request, "param", 2))
         yield made
         assert made.node.terminate() == made.exit_code
 

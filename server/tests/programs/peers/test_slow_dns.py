@@ -24,7 +24,9 @@ SECRET = "0123456789abcdef0123456789abcdef"
 
 
 @pytest.mark.parametrize("setting", ["listen", "http_listen", "admin_listen", "peer_listen"])
-def test_sigterm_ends_a_server_that_waits_for_its_own_name(setting: str, tmp_path: Path) -> None:
+def test_sigterm_ends_a_server_that_waits_for_its_own_name(
+    program: list[str], setting: str, tmp_path: Path
+) -> None:
     secret_file = tmp_path / "admin-secret"
     secret_file.write_text(SECRET[::-1])
     secret_file.chmod(0o600)
@@ -38,7 +40,7 @@ def test_sigterm_ends_a_server_that_waits_for_its_own_name(setting: str, tmp_pat
         members = ",".join(f"127.0.0.1:{port}/127.0.0.1:{port + 3}" for port in (1, 2, 3))
         settings |= {"cluster": members, "slot": "2", "data_dir": str(tmp_path / "data")}
     env = {"TICKETING_CLUSTER_SECRET": SECRET * 2} if "cluster" in settings else {}
-    with closing(Server(SECRET, env, restart_grace="0", **settings)) as server:
+    with closing(Server(program, SECRET, env, restart_grace="0", **settings)) as server:
         faults = SystemFaults(tmp_path / "faults", server)
         faults.resolve("a.example", HANG)
         server.begin()
@@ -80,13 +82,11 @@ def _node(program: list[str], folder: Path, slot: int, host: str) -> Server:
     cluster = ",".join(
         f"{name}.example:5226/127.0.0.1:{6000 + number}" for number, name in enumerate("abc")
     )
-    node = Server(
-        SECRET, env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]}, cluster=cluster, slot=str(slot),
-        listen=f"127.0.0.1:{6000 + slot}", peer_listen=f"{host}:5226",
+    return Server(
+        program, SECRET, env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]}, cluster=cluster,
+        slot=str(slot), listen=f"127.0.0.1:{6000 + slot}", peer_listen=f"{host}:5226",
         data_dir=str(folder / str(slot)),
     )  # fmt: skip
-    node.program = program
-    return node
 
 
 def _expect_a_grant() -> None:
@@ -139,7 +139,9 @@ def _run_cluster(folder: Path, program: list[str]) -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_works_although_the_first_name_server_is_silent(tmp_path: Path) -> None:
+def test_a_cluster_works_although_the_first_name_server_is_silent(
+    program: list[str], tmp_path: Path
+) -> None:
     unshare = ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
     if (
         sys.platform != "linux"
@@ -149,7 +151,7 @@ def test_a_cluster_works_although_the_first_name_server_is_silent(tmp_path: Path
         pytest.skip("namespaces require Linux, root, and the programs unshare and ip")
     if subprocess.run([*unshare, "true"], check=False).returncode:
         pytest.skip("this system doesn't allow new namespaces")
-    inside = [sys.executable, "-m", __name__, tmp_path, *Server.command()]
+    inside = [sys.executable, "-m", __name__, tmp_path, *program]
     subprocess.run(
         [*unshare, *inside],
         timeout=5 * WAIT_S,

@@ -14,9 +14,9 @@ from tests.programs.servers import PYTHON, Cluster
 pytestmark = [pytest.mark.slow, starts_both]
 
 
-def warnings_beside(peer: list[str], folder: Path) -> list[str]:
+def warnings_beside(program: list[str], peer: list[str], folder: Path) -> list[str]:
     """Return what ticketingd says about today's Python node in slot 1, and `peer` in slot 2."""
-    with Cluster(folder) as cluster:
+    with Cluster(program, folder) as cluster:
         native = cluster.nodes[0]
         cluster.nodes[1].program, cluster.nodes[2].program = PYTHON, peer
         cluster.start()
@@ -31,15 +31,17 @@ def assert_only_about_slot_2(lines: list[str]) -> None:
     assert all(" warning " in line and "slot=2" in line for line in lines)
 
 
-def test_a_peer_that_listens_for_version_3(tmp_path: Path) -> None:
+def test_a_peer_that_listens_for_version_3(program: list[str], tmp_path: Path) -> None:
     peer = [*PYTHON, "--listen-v3=127.0.0.1:0"]
-    assert_only_about_slot_2(warnings_beside(peer, tmp_path))
+    assert_only_about_slot_2(warnings_beside(program, peer, tmp_path))
 
 
 @pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54", "31feb5d3"], indirect=True)
-def test_a_released_peer_does_not_say(old_program: list[str], tmp_path: Path) -> None:
-    assert_only_about_slot_2(warnings_beside(old_program, tmp_path))
+def test_a_released_peer_does_not_say(
+    program: list[str], old_program: list[str], tmp_path: Path
+) -> None:
+    assert_only_about_slot_2(warnings_beside(program, old_program, tmp_path))
 
 
 def test_peers_without_version_3_cause_no_warning(program: list[str], tmp_path: Path) -> None:
-    assert warnings_beside(program, tmp_path) == []
+    assert warnings_beside(program, program, tmp_path) == []

@@ -12,7 +12,7 @@ from ticketing_server.testing import start_together
 
 from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import admin
+from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.flood import CLIENT_IDS
 from tests.programs.servers import Cluster, Server, released_server
 from tools.builds import released
@@ -26,9 +26,9 @@ def old_program(request: pytest.FixtureRequest) -> list[str]:
 
 
 @pytest.fixture
-def cluster(old_program: list[str], tmp_path: Path) -> Iterator[Cluster]:
+def cluster(program: list[str], old_program: list[str], tmp_path: Path) -> Iterator[Cluster]:
     """A cluster that isn't started yet. Slots 1 and 2 have the released server."""
-    with Cluster(tmp_path) as made:
+    with Cluster(program, tmp_path) as made:
         for node in made.nodes[1:]:
             node.program = old_program
         yield made
@@ -54,13 +54,16 @@ def test_released_nodes_keep_the_pause_of_a_new_cluster(cluster: Cluster) -> Non
 # Nodes of later releases know that they were replaced, and stop instead.
 @pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54"], indirect=True)
 def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
-    cluster: Cluster, old_program: list[str], tmp_path: Path
+    program: list[str], cluster: Cluster, old_program: list[str], tmp_path: Path
 ) -> None:
     cluster.start()
     wait_until_ready(*cluster.nodes)
     for slot in range(3):
         cluster.kill(slot)
-    assert admin(["recover", "--data-dir", f"{tmp_path}/0", "--yes", "--restart-grace", "0"]) == 0
+    assert (
+        PYTHON_TOOL.run(["recover", "--data-dir", f"{tmp_path}/0", "--yes", "--restart-grace", "0"])
+        == 0
+    )
     successor = cluster.nodes[0]
     successor.start()
     assert try_key(cluster.nodes[cluster.leader()]) == c.REPLY_GRANTED
@@ -71,7 +74,7 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
         successor.start()
         assert try_key(cluster.nodes[cluster.leader()]) == c.REPLY_TIMED_OUT
         successor.kill()
-        successor.program = successor.command()
+        successor.program = program
     start_together(cluster.nodes[1:])
     successor.begin()
     assert successor.wait() == 4
@@ -84,7 +87,7 @@ def test_a_successor_with_two_nodes_stops_a_released_node(cluster: Cluster, tmp_
     wait_until_ready(*cluster.nodes)
     for slot in range(3):
         cluster.kill(slot)
-    assert admin(["recover", "--data-dir", f"{tmp_path}/0", "--yes"]) == 0
+    assert PYTHON_TOOL.run(["recover", "--data-dir", f"{tmp_path}/0", "--yes"]) == 0
     successor, joining, old = cluster.nodes
     shutil.rmtree(tmp_path / "1")
     start_together([successor, joining])

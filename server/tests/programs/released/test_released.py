@@ -16,8 +16,8 @@ import ticketing.sync
 from ticketing_server.testing import START_TIMEOUT_S, start_together
 
 from tests.patience import eventually
-from tests.programs.admin_tool import admin
-from tests.programs.marks import both_tools, only_python
+from tests.programs.admin_tool import PYTHON_TOOL, Tool
+from tests.programs.marks import only_python
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server
 from tools.builds.released import COMMITS
 from tools.release import names as released_names
@@ -100,25 +100,29 @@ def expect(commit: str, name: str, url: str, leader: Callable[[], Server]) -> No
                     billing.try_acquire("orders/42")
 
 
-def test_a_durable_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+def test_a_durable_directory_opens(
+    program: list[str], commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
     unpack(commit, "durable", tmp_path, 1)
-    with Server(data_dir=str(tmp_path), **settings) as server:
+    with Server(program, data_dir=str(tmp_path), **settings) as server:
         expect(commit, "durable", server.url, lambda: server)
 
 
 def test_the_directories_of_a_cluster_open(
-    commit: str, settings: dict[str, Any], tmp_path: Path
+    program: list[str], commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
     unpack(commit, "cluster", tmp_path, 3)
-    with Cluster(tmp_path, **settings) as cluster:
+    with Cluster(program, tmp_path, **settings) as cluster:
         cluster.start()
         expect(commit, "cluster", cluster.url, lambda: cluster.nodes[cluster.leader()])
 
 
 @pytest.mark.parametrize("commit", WITH_SUCCESSION)
-def test_a_recovered_directory_opens(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+def test_a_recovered_directory_opens(
+    program: list[str], commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
     unpack(commit, "recovered", tmp_path, 1)
-    with Cluster(tmp_path, **settings) as cluster:
+    with Cluster(program, tmp_path, **settings) as cluster:
         node = cluster.nodes[0]
         node.start()
         expect(commit, "recovered", node.url, lambda: node)
@@ -126,10 +130,10 @@ def test_a_recovered_directory_opens(commit: str, settings: dict[str, Any], tmp_
 
 @pytest.mark.parametrize("commit", WITH_SUCCESSION)
 def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
-    commit: str, settings: dict[str, Any], tmp_path: Path
+    program: list[str], commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
     unpack(commit, "paused", tmp_path, 3)
-    with Cluster(tmp_path, **settings) as cluster:
+    with Cluster(program, tmp_path, **settings) as cluster:
         cluster.start()
         with ticketing.sync.connect(
             cluster.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
@@ -143,19 +147,18 @@ def test_a_cluster_keeps_the_pause_with_which_it_was_founded(
 
 
 @pytest.mark.parametrize("commit", WITH_STOP_FILES)
-@both_tools
 def test_stopped_nodes_stay_stopped_until_they_are_recovered(
-    commit: str, settings: dict[str, Any], tmp_path: Path
+    program: list[str], tool: Tool, commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
     unpack(commit, "stopped", tmp_path, 3)
     causes = ("was copied", "was replaced", "gave way")
-    with Cluster(tmp_path, **settings) as cluster:
+    with Cluster(program, tmp_path, **settings) as cluster:
         for slot, node in enumerate(cluster.nodes):
             folder = tmp_path / str(slot)
             assert (folder / STOP_FILES[slot]).exists()
             node.begin()
             assert (node.wait(), causes[slot] in node.log) == (4, True)
-            assert admin(["recover", f"--data-dir={folder}", "--restart-grace=0", "--yes"]) == 0
+            assert tool.run(["recover", f"--data-dir={folder}", "--restart-grace=0", "--yes"]) == 0
             node.start()
             with ticketing.sync.connect(
                 node.url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
@@ -167,22 +170,23 @@ def test_stopped_nodes_stay_stopped_until_they_are_recovered(
 
 @pytest.mark.parametrize("commit", [it for it in WRITERS if it not in WITHOUT_SET_ASIDE])
 def test_a_directory_opens_and_so_do_the_files_that_were_set_aside_in_it(
-    commit: str, settings: dict[str, Any], tmp_path: Path
+    program: list[str], commit: str, settings: dict[str, Any], tmp_path: Path
 ) -> None:
     (data := tmp_path / "data").mkdir()
     unpack(commit, "set-aside", data, 2)
-    with Server(data_dir=str(data), **settings) as server:
+    with Server(program, data_dir=str(data), **settings) as server:
         expect(commit, "backup", server.url, lambda: server)
     earlier = (data / "set-aside/1").rename(tmp_path / "earlier")
-    with Server(data_dir=str(earlier), **settings) as server:
+    with Server(program, data_dir=str(earlier), **settings) as server:
         expect(commit, "durable", server.url, lambda: server)
 
 
-@both_tools
-def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: Path) -> None:
+def test_a_backup_is_restored(
+    program: list[str], tool: Tool, commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
     words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(tmp_path)]
-    assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
-    with Server(data_dir=str(tmp_path), **settings) as server:
+    assert tool.run(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+    with Server(program, data_dir=str(tmp_path), **settings) as server:
         expect(commit, "backup", server.url, lambda: server)
 
 
@@ -192,18 +196,23 @@ def test_a_backup_is_restored(commit: str, settings: dict[str, Any], tmp_path: P
     [("durable", False), ("durable", True), ("cluster", True), ("backup", False)],
 )
 def test_everything_is_still_there_after_the_rise_and_a_restart(
-    name: str, has_snapshot: bool, commit: str, settings: dict[str, Any], tmp_path: Path
+    program: list[str],
+    name: str,
+    has_snapshot: bool,
+    commit: str,
+    settings: dict[str, Any],
+    tmp_path: Path,
 ) -> None:
     """REQ-UPGRADE-REPLAY: the second start reads either both formats, or only a new snapshot."""
     folder = tmp_path / "data"
     folder.mkdir()
     if name == "backup":
         words = ["--snapshot", str(FIXTURES / commit / "backup"), "--data-dir", str(folder)]
-        assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+        assert PYTHON_TOOL.run(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
     else:
         unpack(commit, name, folder, 3 if name == "cluster" else 1)
-    cluster = Cluster(folder, **settings) if name == "cluster" else None
-    nodes = cluster.nodes if cluster else [Server(data_dir=str(folder), **settings)]
+    cluster = Cluster(program, folder, **settings) if name == "cluster" else None
+    nodes = cluster.nodes if cluster else [Server(program, data_dir=str(folder), **settings)]
 
     def leader() -> Server:
         return nodes[cluster.leader() if cluster else 0]
@@ -228,7 +237,9 @@ def test_everything_is_still_there_after_the_rise_and_a_restart(
         eventually(has_risen, "the table version rises")
         if has_snapshot:
             (address,) = leader().values("admin-listen")
-            assert admin(["--address", address, "snapshot", str(tmp_path / "backup")]) == 0
+            assert (
+                PYTHON_TOOL.run(["--address", address, "snapshot", str(tmp_path / "backup")]) == 0
+            )
         for node in nodes:
             node.terminate()
         start_together(nodes)
@@ -245,8 +256,8 @@ def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
     assert missing == {kind: set() for kind in found}
 
 
-def test_max_handshakes_limits_connections_that_send_no_hello() -> None:
-    with Server(**CONSOLE, max_handshakes="2") as server, ExitStack() as stack:
+def test_max_handshakes_limits_connections_that_send_no_hello(program: list[str]) -> None:
+    with Server(program, **CONSOLE, max_handshakes="2") as server, ExitStack() as stack:
         for _ in range(5):
             silent = socket.create_connection(server.address, START_TIMEOUT_S)
             assert stack.enter_context(silent).recv(1)

@@ -20,9 +20,8 @@ from ticketing_server.testing import make_certificates
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.marks import only_python
-from tests.programs.servers import PYTHON, Cluster
+from tests.programs.servers import PYTHON, Cluster, released_server, ticketingd
 from tools.builds import released
-from tools.builds.ticketingd_build import ticketingd_path
 
 pytestmark = only_python("It chooses its programs itself, and ticketingd is among them.")
 
@@ -38,10 +37,9 @@ class Nodes(Cluster):
         """`new` is the server that replaces the released one."""
         self.new = new
         self.old_protocol = PROTOCOL_VERSIONS[commit]
-        source = f"PYTHONPATH={released.export(commit) / 'server/src'}"
-        self._programs = {OLD: ["env", source, *PYTHON, "--engine=python"], REFERENCE: PYTHON}
+        self._programs = {OLD: released_server(commit), REFERENCE: PYTHON}
         if new == NATIVE:
-            self._programs[NATIVE] = [ticketingd_path()]
+            self._programs[NATIVE] = ticketingd()
         self.tls, settings = None, {}
         if has_tls:
             files = make_certificates(folder)
@@ -50,7 +48,9 @@ class Nodes(Cluster):
             settings |= {f"peer_{name}": path for name, path in settings.items()}
             settings["peer_tls_ca"] = str(files.ca)
         # Clients get ample time to come back, so that a busy machine costs no waiter its place.
-        super().__init__(folder, failover_grace="10m", reattach_grace="1h", **settings)
+        super().__init__(
+            self._programs[OLD], folder, failover_grace="10m", reattach_grace="1h", **settings
+        )
 
     def connect(self) -> ticketing.Client:
         url = f"ticketing{'s' if self.tls else ''}://{','.join(self.addresses)}"
@@ -95,17 +95,9 @@ class Nodes(Cluster):
 
 @pytest.fixture
 def nodes(tmp_path: Path, commit: str, new: str, has_tls: bool) -> Iterator[Nodes]:
-    try:
-        made = Nodes(tmp_path, commit, new, has_tls=has_tls)
-    except SystemExit as error:
-        pytest.skip(str(error))
-    try:
-        for slot in range(3):
-            made.run(slot, OLD)
+    with Nodes(tmp_path, commit, new, has_tls=has_tls) as made:
         made.start()
         yield made
-    finally:
-        made.close()
 
 
 class Load:

@@ -12,9 +12,11 @@ from ticketing_server.settings import load as reference
 from ticketing_server.settings.load import Given, SettingsError
 from ticketing_server.settings.table import Settings
 
-from tests.programs.servers import PYTHON, Server, run
+from tests.programs.marks import only_ticketingd
+from tests.programs.servers import run, ticketingd
 from tests.settings import test_settings
 
+compares_settings = only_ticketingd("It loads the same settings with the reference.")
 ABOUT_THE_MACHINE = re.compile("--max-memory|ulimit")
 
 
@@ -26,7 +28,7 @@ def plain(text: str) -> str:
 
 def compare(given: Given) -> None:
     flags = [f"--{name}={text}" for name, (text, by) in given.values.items() if by == "flag"]
-    printed = run(*flags, "--print-settings", **given.env)
+    printed = run(ticketingd(), *flags, "--print-settings", **given.env)
     try:
         settings = reference.load(given)
     except SettingsError as error:
@@ -39,18 +41,18 @@ def compare(given: Given) -> None:
     assert printed.stdout.splitlines() == expected, printed.stderr
     # A missing certificate ends the check after the warnings, and before it binds the test's ports.
     missing = ["--admin-listen=unix:/absent", "--admin-tls-cert=/absent", "--admin-tls-key=/absent"]
-    log = run(*flags, "--check", "--log-format=json", *missing, **given.env).stderr.splitlines()
+    checked = run(ticketingd(), *flags, "--check", "--log-format=json", *missing, **given.env)
+    log = checked.stderr.splitlines()
     warnings = [json.loads(line)["text"] for line in log if line.startswith("{")]
     ours = sorted(plain(text) for text in warnings if not ABOUT_THE_MACHINE.search(text))
     assert ours == sorted(map(plain, settings.warnings))
 
 
 def load(given: Given) -> Settings:
-    """Load settings as the reference does. If the program is ticketingd, it must agree."""
-    if Server.command() != PYTHON:
-        # In memory mode, ticketingd needs this setting to have /status at all.
-        more = {} if given.text("http-listen") == "off" else {"http-host": ("localhost", "flag")}
-        compare(replace(given, values=more | dict(given.values)))
+    """Load settings as the reference does, and check that ticketingd agrees."""
+    # In memory mode, ticketingd needs this setting to have /status at all.
+    more = {} if given.text("http-listen") == "off" else {"http-host": ("localhost", "flag")}
+    compare(replace(given, values=more | dict(given.values)))
     return reference.load(given)
 
 

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 from ticketing_server.settings.addresses import Address
 
-from tests.programs.settings.comparing import refusal_of, settings_of
+from tests.programs.settings.comparing import compares_settings, refusal_of, settings_of
 from tests.settings.test_settings import GOOD_SECRET, corrected
+
+pytestmark = compares_settings
 
 THREE = "127.0.0.1:7000/127.0.0.1:8000,127.0.0.1:7001/127.0.0.1:8001,127.0.0.1:7002/[::1]:8002"
 FAR = THREE.replace("127.0.0.1:7002", "10.0.0.3:7002")

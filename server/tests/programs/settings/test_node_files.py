@@ -25,7 +25,7 @@ TEAM = "the-secret-of-a-team"
 
 
 @pytest.fixture
-def node(tmp_path: Path) -> Iterator[Server]:
+def node(program: list[str], tmp_path: Path) -> Iterator[Server]:
     """The first of three nodes, with a file in `tmp_path` for each setting. It isn't started."""
     pem = make_certificates(tmp_path)
     texts = {"secret_file": TEAM, "access_file": "default team/"}
@@ -35,7 +35,7 @@ def node(tmp_path: Path) -> Iterator[Server]:
     for name, text in texts.items():
         replace(tmp_path / name, text)
     files = {name: str(tmp_path / name) for name in texts}
-    with closing(Server(**node_settings(tmp_path)[0], **files)) as made:
+    with closing(Server(program, **node_settings(tmp_path)[0], **files)) as made:
         yield made
 
 

@@ -24,9 +24,9 @@ from tests.patience import eventually
 from tests.programs.durable_servers import contents
 from tests.programs.marks import starts_none
 from tests.programs.released import test_released
-from tests.programs.servers import run
+from tests.programs.servers import Server, run
 from tests.programs.settings.test_ticketingd import SECRET
-from tests.programs.tls.test_certificate_causes import Files, check, server_of
+from tests.programs.tls.test_certificate_causes import Files, check
 from tools.builds.environments import ROOT
 from tools.builds.released import COMMITS
 
@@ -108,19 +108,19 @@ def data(folder: Path) -> Path:
 def refusals(command: list[str], data: Path) -> list[str]:
     """Return the messages of --check and of a start."""
     words = ["--listen=127.0.0.1:0", "--http-listen=off", f"--data-dir={data}"]
-    done = [run(*words, "--check", program=command), run(*words, program=command)]
+    done = [run(command, *words, "--check"), run(command, *words)]
     assert [each.returncode for each in done] == [4, 4], done
     return [each.stderr for each in done]
 
 
 def test_roots_backup_in_the_directory_is_no_obstacle(program: list[str], data: Path) -> None:
     (data / "snapshot-2026-12-30.snap").touch(0o600)
-    done = run("--listen=127.0.0.1:0", f"--data-dir={data}", "--check", program=as_nobody(program))
+    done = run(as_nobody(program), "--listen=127.0.0.1:0", f"--data-dir={data}", "--check")
     assert done.returncode == 0, done.stderr
 
 
 def grow(command: list[str], data: Path) -> subprocess.CompletedProcess[str]:
-    return run("grow", f"--data-dir={data}", "--slots=3", "--slot=0", program=command)
+    return run(command, "grow", f"--data-dir={data}", "--slots=3", "--slot=0")
 
 
 def settings_with(name: str, folder: Path) -> dict[str, str]:
@@ -140,7 +140,7 @@ def settings_with(name: str, folder: Path) -> dict[str, str]:
 def test_an_unreadable_file(program: list[str], folder: Path, name: str) -> None:
     settings = settings_with(name, folder)
     cause = f"{DENIED} (the file belongs to root:root and has mode 640)"
-    with server_of(as_nobody(program), settings | {"ready-file": f"{folder}/ready"}) as server:
+    with Server(as_nobody(program), **settings | {"ready-file": f"{folder}/ready"}) as server:
         os.chmod(settings[name], 0o640)
         server.send_signal(signal.SIGHUP)
         eventually(lambda: "reload_failed" in server.log, "the reload fails")
@@ -167,8 +167,8 @@ def test_a_directory_on_the_way_is_named(program: list[str], folder: Path) -> No
 
 def test_an_unreadable_authority_is_named_on_renewal(program: list[str], folder: Path) -> None:
     words = ["certificates", str(folder), "--host=a"]
-    assert run(*words, program=program).returncode == 0
-    done = run(*words, "--renew", program=as_nobody(program))
+    assert run(program, *words).returncode == 0
+    done = run(as_nobody(program), *words, "--renew")
     assert (done.returncode, f"ca.key' {DENIED}" in done.stderr.replace('"', "'")) == (2, True)
 
 
@@ -184,7 +184,7 @@ def test_the_admin_command_names_an_unreadable_file(folder: Path, flag: str) -> 
         words[:0] = [f"--tls-cert={files.cert}", f"--tls-ca={files.ca}"]
     if flag == "snapshot":
         words = ["restore", f"--snapshot={files.key}", f"--data-dir={folder}/data"]
-    done = run(*words, program=as_nobody(TOOL))
+    done = run(as_nobody(TOOL), *words)
     assert done.returncode == 2
     assert f": --{flag}: '{files.key}' {DENIED}" in done.stderr
 
@@ -234,7 +234,7 @@ def test_a_new_directory(program: list[str], folder: Path, name: str) -> None:
         (on_read_only(parent, program), f"{parent} is mounted read-only"),
         (as_nobody(program), f"nobody (the directory {parent} belongs to root:root"),
     ):
-        done = run("--listen=127.0.0.1:0", f"--data-dir={parent / name}", program=prefixed)
+        done = run(prefixed, "--listen=127.0.0.1:0", f"--data-dir={parent / name}")
         assert (done.returncode, cause in done.stderr) == (4, True), done.stderr
         # An image is checked without its volume.
         done = check(prefixed, {"data-dir": str(parent / name)})

@@ -32,8 +32,8 @@ def replace(path: Path, text: str) -> None:
 
 
 @pytest.fixture
-def server(mode: dict[str, str], path: Path) -> Iterator[Server]:
-    with Server(secret_file=str(path), **mode) as running:
+def server(program: list[str], mode: dict[str, str], path: Path) -> Iterator[Server]:
+    with Server(program, secret_file=str(path), **mode) as running:
         yield running
 
 
@@ -65,7 +65,7 @@ def test_a_broken_file_changes_nothing(server: Server, path: Path) -> None:
 
 
 @pytest.mark.parametrize("setting", ["http_token_file", "admin_secret_file"])
-def test_tokens_and_admin_secrets_are_watched(setting: str, path: Path) -> None:
+def test_tokens_and_admin_secrets_are_watched(program: list[str], setting: str, path: Path) -> None:
     def is_refused(secret: str) -> bool:
         page, data = ("/status", None) if "token" in setting else ("/console/drain", b"")
         headers = {"Authorization": f"Bearer {secret}", "Origin": server.http_url}
@@ -76,15 +76,17 @@ def test_tokens_and_admin_secrets_are_watched(setting: str, path: Path) -> None:
                 return error.code == 401
         return False
 
-    with Server(**CONSOLE, **{setting: str(path)}) as server:
+    with Server(program, **CONSOLE, **{setting: str(path)}) as server:
         assert (is_refused(OLD), is_refused(NEW)) == (False, True)
         replace(path, f"{NEW}\n")
         server.logs("reloaded")
         assert (is_refused(OLD), is_refused(NEW)) == (True, False)
 
 
-def test_nodes_authenticate_again_if_the_cluster_secret_is_replaced(path: Path) -> None:
-    with running_cluster(cluster_secret_file=str(path)) as cluster:
+def test_nodes_authenticate_again_if_the_cluster_secret_is_replaced(
+    program: list[str], path: Path
+) -> None:
+    with running_cluster(program, cluster_secret_file=str(path)) as cluster:
         cluster.leader(unanimous=True)
         before = [len(node.log) for node in cluster.nodes]
         replace(path, f"{NEW}\n")

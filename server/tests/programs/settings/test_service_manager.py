@@ -11,7 +11,7 @@ import pytest
 
 from tests.patience import WAIT_S
 from tests.programs.servers import Server, run
-from tests.programs.tls.test_certificate_causes import PREFIXES, Files, server_of
+from tests.programs.tls.test_certificate_causes import PREFIXES, Files
 
 AS_JOURNAL = ["sh", "-c", 'JOURNAL_STREAM=$(stat -L -c %d:%i /proc/$$/fd/2) exec "$@"', "sh"]
 """Names the command's standard error as the journal, as systemd does."""
@@ -25,7 +25,7 @@ def test_the_journal_gets_each_lines_priority(
 ) -> None:
     (secret := tmp_path / "secret").write_text("short")
     settings = {"secret_file": str(secret), "log_format": style}
-    with Server(program=[*AS_JOURNAL, *program], **settings) as server:
+    with Server([*AS_JOURNAL, *program], **settings) as server:
         secret.write_text("")
         server.reload()
         server.logs("reload_failed")
@@ -41,14 +41,14 @@ def test_every_line_of_a_refusal_is_an_error(program: list[str], flag: str) -> N
     """The first flag is refused before the log begins, and the second after."""
     words = [flag, "--restart-grace=0", "--http-listen=off", "--log-level=error"]
     secret = {"TICKETING_SECRET": "the-secret-of-the-journal-tests"}
-    plain = run(*words, program=program, **secret).stderr.splitlines()
+    plain = run(program, *words, **secret).stderr.splitlines()
     assert plain
-    marked = run(*words, program=[*AS_JOURNAL, *program], **secret).stderr.splitlines()
+    marked = run([*AS_JOURNAL, *program], *words, **secret).stderr.splitlines()
     assert marked == [f"<3>{line}" for line in plain]
 
 
-def test_an_inherited_variable_changes_no_other_log() -> None:
-    with Server("short", env={"JOURNAL_STREAM": "1:2"}) as server:
+def test_an_inherited_variable_changes_no_other_log(program: list[str]) -> None:
+    with Server(program, "short", env={"JOURNAL_STREAM": "1:2"}) as server:
         server.logs("warning")
     assert not re.search(r"<\d>", server.log)
 
@@ -67,7 +67,7 @@ def test_the_files_are_checked_beside_a_running_server(
     files = Files(tmp_path)
     (secret := tmp_path / "secret").write_text("the-secret-of-the-reload-tests")
     settings = {"data-dir": f"{tmp_path}/data", "secret-file": str(secret)} | files.settings(prefix)
-    with server_of(program, settings) as server:
+    with Server(program, **settings) as server:
         settings["listen"] = server.values("listen")[0]
         code, said = check_files(program, settings)
         assert (code, "accepts its settings and files" in said) == (0, True), said
@@ -90,17 +90,24 @@ def test_the_files_are_checked_beside_a_running_server(
 
 
 @pytest.mark.parametrize("inner", ["", "data"])
-def test_memory_mode_beside_a_state_directory_with_data_warns(inner: str, tmp_path: Path) -> None:
+def test_memory_mode_beside_a_state_directory_with_data_warns(
+    program: list[str], inner: str, tmp_path: Path
+) -> None:
     def warns(**settings: str) -> bool:
-        with Server(env={"STATE_DIRECTORY": f"/nowhere:{tmp_path}"}, **settings) as server:
+        with Server(program, env={"STATE_DIRECTORY": f"/nowhere:{tmp_path}"}, **settings) as server:
             pass
         return f"{tmp_path / inner} has a server's data" in server.logged("warning")
 
     assert [warns(), warns(data_dir=str(tmp_path / inner)), warns()] == [False, False, True]
 
 
-def test_a_data_directory_that_is_a_dangling_link_is_named(tmp_path: Path) -> None:
+def test_a_data_directory_that_is_a_dangling_link_is_named(
+    program: list[str], tmp_path: Path
+) -> None:
     (tmp_path / "data").symlink_to("unmounted/locks")
     cause = "is a link to unmounted/locks, which doesn't exist"
-    assert cause in Server(data_dir=f"{tmp_path}/data/").refusal()
-    assert cause in run("--check", "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/data").stderr
+    assert cause in Server(program, data_dir=f"{tmp_path}/data/").refusal()
+    assert (
+        cause
+        in run(program, "--check", "--listen=127.0.0.1:0", f"--data-dir={tmp_path}/data").stderr
+    )

@@ -34,8 +34,8 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def run(tmp_path: Path, home: Path) -> Run:
-    return partial(servers.run, cwd=tmp_path, HOME=str(home))
+def run(program: list[str], tmp_path: Path, home: Path) -> Run:
+    return partial(servers.run, program, cwd=tmp_path, HOME=str(home))
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_a_byte_order_mark_is_ignored_except_in_a_secret(run: Run) -> None:
     assert run("certificates", "new", "--host=\ufeffa.example").returncode == 0
 
 
-def test_a_revocation_list_gets_a_warning(run: Run, tmp_path: Path) -> None:
+def test_a_revocation_list_gets_a_warning(program: list[str], run: Run, tmp_path: Path) -> None:
     made = make_certificates(tmp_path)
     files = {"tls_cert": made.server_cert, "tls_key": made.server_key, "tls_client_ca": made.ca}
     flags = [f"--{name.replace('_', '-')}={path}" for name, path in files.items()]
@@ -93,7 +93,7 @@ def test_a_revocation_list_gets_a_warning(run: Run, tmp_path: Path) -> None:
     assert checked.returncode == 0
     assert REVOCATION_LIST in checked.stderr
     assert "--tls-client-ca" in checked.stderr
-    with Server(**{name: str(path) for name, path in files.items()}) as server:
+    with Server(program, **{name: str(path) for name, path in files.items()}) as server:
         server.logs(REVOCATION_LIST)
         server.send_signal(signal.SIGHUP)
         eventually(lambda: server.log.count(REVOCATION_LIST) == 2, "the reload warns too")

@@ -27,7 +27,7 @@ from ticketing_server.testing import STOP_TIMEOUT_S, Certificates, ServerBroken,
 
 from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import at, output
+from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_python
 from tests.programs.servers import ADMIN, CONSOLE, PYTHON, Server, program_name, run
 
@@ -54,8 +54,8 @@ class TestExitCodes:
         assert done.stderr.startswith("ticketing-server: --keepalive must be ")
 
     @only_python("test_ticketingd.py has ticketingd's words.")
-    def test_2_for_a_wrong_value_in_one_line_and_a_command(self) -> None:
-        done = run("--keepalive", "5")
+    def test_2_for_a_wrong_value_in_one_line_and_a_command(self, program: list[str]) -> None:
+        done = run(program, "--keepalive", "5")
         assert done.returncode == 2
         assert done.stderr == (
             "ticketing-server: --keepalive must be a duration in whole seconds, from 1s to 1h"
@@ -63,7 +63,7 @@ class TestExitCodes:
         )
 
     @only_python("test_ticketingd.py has ticketingd's words.")
-    def test_2_for_an_unknown_or_abbreviated_flag(self) -> None:
+    def test_2_for_an_unknown_or_abbreviated_flag(self, program: list[str]) -> None:
         for words, said in [
             (("--no-such", "5s"), "'--no-such' is not a flag\n"),
             (("--keep-alive", "5s"), "'--keep-alive' is not a flag; did you mean --keepalive?"),
@@ -71,13 +71,13 @@ class TestExitCodes:
             (("start",), "'start' is not a flag\n"),
             (("--keepalive",), "argument --keepalive: expected one argument"),
         ]:
-            done = run(*words)
+            done = run(program, *words)
             assert done.returncode == 2
             assert done.stderr.startswith(f"ticketing-server: {said}")
             assert done.stderr.endswith("  try: ticketing-server --help\n")
 
-    def test_2_for_tls_files_that_can_t_be_used(self) -> None:
-        done = run("--tls-cert", "/no/cert.pem", "--tls-key", "/no/key.pem")
+    def test_2_for_tls_files_that_can_t_be_used(self, program: list[str]) -> None:
+        done = run(program, "--tls-cert", "/no/cert.pem", "--tls-key", "/no/key.pem")
         assert done.returncode == 2
         assert (
             "--tls-cert: '/no/cert.pem' can't be read: No such file or directory"
@@ -85,10 +85,12 @@ class TestExitCodes:
         )
         assert "Traceback" not in done.stderr
 
-    def test_2_for_a_ready_file_that_can_t_be_written(self, tmp_path: Path) -> None:
+    def test_2_for_a_ready_file_that_can_t_be_written(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         socket_path, folder = tmp_path / "socket", tmp_path / "folder"
         folder.mkdir()
-        done = run("--listen", f"unix:{socket_path}", "--http-listen", "off",
+        done = run(program, "--listen", f"unix:{socket_path}", "--http-listen", "off",
                        "--ready-file", str(folder))  # fmt: skip
         assert done.returncode == 2
         assert (
@@ -99,40 +101,44 @@ class TestExitCodes:
         assert list(tmp_path.iterdir()) == [folder]
 
     @pytest.mark.parametrize("flag", ["--listen", "--listen-v3", "--http-listen"])
-    def test_3_where_somebody_listens_already(self, flag: str) -> None:
-        if flag == "--listen-v3" and Server.command() != PYTHON:
+    def test_3_where_somebody_listens_already(self, program: list[str], flag: str) -> None:
+        if flag == "--listen-v3" and program != PYTHON:
             pytest.skip("ticketingd doesn't speak version 3")
         with socket.create_server(("127.0.0.1", 0)) as taken:
             address = f"127.0.0.1:{taken.getsockname()[1]}"
             flags = {"--listen": "127.0.0.1:0", "--http-listen": "off", flag: address}
             arguments = [part for pair in flags.items() for part in pair]
             for extra in ((), ("--check",)):
-                done = run(*arguments, *extra)
+                done = run(program, *arguments, *extra)
                 assert done.returncode == 3
                 said, advice = done.stderr.splitlines()
                 assert said.startswith(
-                    f"{program_name()}: {flag} {address}: Address already in use"
+                    f"{program_name(program)}: {flag} {address}: Address already in use"
                 )
                 assert f"{flag} 127.0.0.1:0" in advice or "port 0 picks" in advice
 
-    def test_no_port_is_advised_where_a_path_is_taken(self, tmp_path: Path) -> None:
+    def test_no_port_is_advised_where_a_path_is_taken(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         path = tmp_path / "file"
         path.write_text("not a socket")
-        done = run("--listen", f"unix:{path}", "--http-listen", "off", "--check")
+        done = run(program, "--listen", f"unix:{path}", "--http-listen", "off", "--check")
         assert done.returncode == 3
         (said,) = done.stderr.splitlines()
-        assert said.startswith(f"{program_name()}: --listen unix:{path}: Address already in use")
+        assert said.startswith(
+            f"{program_name(program)}: --listen unix:{path}: Address already in use"
+        )
 
-    def test_3_for_a_name_that_does_not_resolve(self) -> None:
+    def test_3_for_a_name_that_does_not_resolve(self, program: list[str]) -> None:
         done = run(
-            "--listen", "no-such-host.invalid:0", "--restart-grace", "0",
+            program, "--listen", "no-such-host.invalid:0", "--restart-grace", "0",
             TICKETING_SECRET=SECRET,
         )  # fmt: skip
         assert done.returncode == 3
         assert "--listen no-such-host.invalid:0: " in done.stderr
 
-    def test_0_after_a_drain(self) -> None:
-        with Server() as server, PlainClient(server.address) as client:
+    def test_0_after_a_drain(self, program: list[str]) -> None:
+        with Server(program) as server, PlainClient(server.address) as client:
             server.send_signal(signal.SIGTERM)
             assert client.read_frame() == (c.REPLY_LEADER, b"")
             assert client.read_frame() == (0, b"")
@@ -140,10 +146,10 @@ class TestExitCodes:
             assert server.wait() == 0
             assert server.log.endswith(" info stopped\n")
 
-    def test_0_without_standard_streams(self, tmp_path: Path) -> None:
+    def test_0_without_standard_streams(self, program: list[str], tmp_path: Path) -> None:
         """If a daemon's standard streams are closed, no socket may reuse their descriptors."""
         ready = tmp_path / "ready"
-        script = f"exec {shlex.join(Server.command())} --listen 127.0.0.1:0"
+        script = f"exec {shlex.join(program)} --listen 127.0.0.1:0"
         process = subprocess.Popen(["sh", "-c", f"{script} --ready-file {ready} <&- >&- 2>&-"])
         try:
             eventually(ready.exists, "the server was to start")
@@ -153,8 +159,8 @@ class TestExitCodes:
             process.terminate()
         assert process.wait(STOP_TIMEOUT_S) == 0
 
-    def test_sigint_drains_too(self) -> None:
-        with Server() as server:
+    def test_sigint_drains_too(self, program: list[str]) -> None:
+        with Server(program) as server:
             server.send_signal(signal.SIGINT)
             assert server.wait() == 0
 
@@ -170,8 +176,8 @@ class TestExitCodes:
             rest = rest[client.socket.send(rest) :]
 
     @pytest.mark.slow
-    def test_a_second_signal_ends_at_once(self) -> None:
-        with Server() as server, PlainClient(server.address) as client:
+    def test_a_second_signal_ends_at_once(self, program: list[str]) -> None:
+        with Server(program) as server, PlainClient(server.address) as client:
             self.delay_the_shutdown(client)
             server.send_signal(signal.SIGTERM)
             eventually(lambda: " info draining" in server.log, "a drain was to begin")
@@ -180,11 +186,11 @@ class TestExitCodes:
             assert "stopped" not in server.log
 
     @pytest.mark.slow
-    def test_the_first_signal_after_a_drain_is_no_second_one(self) -> None:
-        with Server(**ADMIN) as server:
+    def test_the_first_signal_after_a_drain_is_no_second_one(self, program: list[str]) -> None:
+        with Server(program, **ADMIN) as server:
             with PlainClient(server.address) as client:
                 self.delay_the_shutdown(client)
-                output("drain", *at(server))
+                PYTHON_TOOL.output("drain", *at(server))
                 server.logs(" info draining")
                 server.send_signal(signal.SIGTERM)
             assert server.wait() == 0
@@ -192,24 +198,28 @@ class TestExitCodes:
 
 
 class TestSubcommands:
-    def test_secret(self) -> None:
-        first, second = run("secret"), run("secret")
+    def test_secret(self, program: list[str]) -> None:
+        first, second = run(program, "secret"), run(program, "secret")
         assert first.returncode == second.returncode == 0
         assert len(first.stdout.strip()) >= 43
         assert first.stdout != second.stdout
-        started = run("--check", "--listen", "127.0.0.1:0", TICKETING_SECRET=first.stdout.strip())
+        started = run(
+            program, "--check", "--listen", "127.0.0.1:0", TICKETING_SECRET=first.stdout.strip()
+        )
         assert started.returncode == 0
 
-    def test_check_says_that_it_would_start_and_leaves_nothing(self, tmp_path: Path) -> None:
+    def test_check_says_that_it_would_start_and_leaves_nothing(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         path = tmp_path / "socket"
-        done = run("--check", "--listen", f"unix:{path}", "--http-listen", "off")
-        assert (done.returncode, done.stdout) == (0, f"{program_name()} would start\n")
+        done = run(program, "--check", "--listen", f"unix:{path}", "--http-listen", "off")
+        assert (done.returncode, done.stdout) == (0, f"{program_name(program)} would start\n")
         assert not path.exists()
 
     @only_python("test_ticketingd.py has ticketingd's words.")
-    def test_print_settings_shows_every_setting_and_no_secret(self) -> None:
+    def test_print_settings_shows_every_setting_and_no_secret(self, program: list[str]) -> None:
         env = {"TICKETING_SECRET": SECRET, "TICKETING_MAX_LEASE": "1h"}
-        done = run("--print-settings", "--keepalive", "7s", **env)
+        done = run(program, "--print-settings", "--keepalive", "7s", **env)
         assert done.returncode == 0
         rows = {line.split()[0]: line.split()[1:] for line in done.stdout.splitlines()}
         assert set(rows) == {setting.name for setting in SETTINGS} | {"secrets"}
@@ -220,16 +230,16 @@ class TestSubcommands:
         assert SECRET not in done.stdout
 
     @only_python("test_ticketingd.py has ticketingd's words.")
-    def test_version_and_help(self) -> None:
-        assert run("--version").stdout.strip() == __version__
-        text = run("--help").stdout
+    def test_version_and_help(self, program: list[str]) -> None:
+        assert run(program, "--version").stdout.strip() == __version__
+        text = run(program, "--help").stdout
         for setting in SETTINGS:
             assert setting.flag in text
 
 
 class TestStart:
-    def test_the_banner_says_what_one_wants_to_know(self) -> None:
-        with Server(**CONSOLE, restart_grace="2m") as server:
+    def test_the_banner_says_what_one_wants_to_know(self, program: list[str]) -> None:
+        with Server(program, **CONSOLE, restart_grace="2m") as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             log = server.log
             assert server.url in log
@@ -238,20 +248,24 @@ class TestStart:
             assert "none: every program on this machine" in log
 
     @only_python("ticketingd doesn't speak version 3.")
-    def test_it_prints_the_fingerprint_that_clients_of_version_3_need(self) -> None:
-        with Server(listen_v3="127.0.0.1:0") as server:
+    def test_it_prints_the_fingerprint_that_clients_of_version_3_need(
+        self, program: list[str]
+    ) -> None:
+        with Server(program, listen_v3="127.0.0.1:0") as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             assert f"fingerprint {FINGERPRINT_STANDALONE.hex()}\n" in server.log
 
     @only_python("ticketingd comes without the client.")
     @pytest.mark.skipif(find_spec("ticketing") is None, reason="the Python client is not installed")
     @pytest.mark.parametrize("secret_line", ["", SECRET, f"named {SECRET}"])
-    def test_the_line_to_paste_takes_a_lock(self, secret_line: str, tmp_path: Path) -> None:
+    def test_the_line_to_paste_takes_a_lock(
+        self, program: list[str], secret_line: str, tmp_path: Path
+    ) -> None:
         settings = {}
         if secret_line:
             (tmp_path / "a secret").write_text(f"{secret_line}\nold {SECRET[::-1]}\n")
             settings["secret_file"] = str(tmp_path / "a secret")
-        with Server(**settings) as server:
+        with Server(program, **settings) as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             (line,) = re.findall(r"^  try it +(.*)$", server.log, re.MULTILINE)
             done = subprocess.run(
@@ -266,8 +280,8 @@ class TestStart:
             assert "first-lock" in done.stdout
             assert done.stderr == ""
 
-    def test_json_logs_are_json_throughout(self) -> None:
-        with Server(SECRET, log_format="json") as server:
+    def test_json_logs_are_json_throughout(self, program: list[str]) -> None:
+        with Server(program, SECRET, log_format="json") as server:
             eventually(lambda: server.log.endswith("\n"), "a line was to be written")
             (line,) = server.log.splitlines()
             started = json.loads(line)
@@ -276,9 +290,11 @@ class TestStart:
             assert started["secrets"] == ["default"]
             assert SECRET not in line
 
-    def test_several_addresses_and_the_ready_file(self, tmp_path: Path) -> None:
+    def test_several_addresses_and_the_ready_file(self, program: list[str], tmp_path: Path) -> None:
         unix, ready = tmp_path / "socket", tmp_path / "ready"
-        with Server(listen=f"127.0.0.1:0,[::1]:0,unix:{unix}", ready_file=str(ready)) as server:
+        with Server(
+            program, listen=f"127.0.0.1:0,[::1]:0,unix:{unix}", ready_file=str(ready)
+        ) as server:
             assert len(server.values("listen")) == 3
             assert server.values("pid") == [str(server.pid)]
             for where in (server.address, str(unix)):
@@ -293,18 +309,18 @@ class TestStart:
 
     @only_python("ticketingd has one event loop.")
     @pytest.mark.parametrize("loop", ["asyncio", "auto"])
-    def test_probes_on_each_loop(self, loop: str) -> None:
-        with Server(loop=loop) as server:
+    def test_probes_on_each_loop(self, program: list[str], loop: str) -> None:
+        with Server(program, loop=loop) as server:
             for path in ("/healthz", "/readyz", "/status", "/metrics", "/"):
                 with urlopen(server.http_url + path, timeout=WAIT_S) as answer:
                     assert answer.status == 200
 
-    def test_systemd_is_told(self, tmp_path: Path) -> None:
+    def test_systemd_is_told(self, program: list[str], tmp_path: Path) -> None:
         path = tmp_path / "notify"
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.bind(str(path))
             manager.settimeout(STOP_TIMEOUT_S)
-            with Server(env={"NOTIFY_SOCKET": str(path)}) as server:
+            with Server(program, env={"NOTIFY_SOCKET": str(path)}) as server:
                 assert manager.recv(100).startswith(b"READY=1")
                 server.send_signal(signal.SIGHUP)
                 assert manager.recv(100).startswith(b"RELOADING=1\nMONOTONIC_USEC=")
@@ -315,11 +331,11 @@ class TestStart:
 
 class TestReload:
     def test_sighup_takes_new_secrets_and_a_broken_file_changes_nothing(
-        self, tmp_path: Path
+        self, program: list[str], tmp_path: Path
     ) -> None:
         path = tmp_path / "secrets"
         path.write_text(f"old {SECRET}\n")
-        with Server(secret_file=str(path)) as server:
+        with Server(program, secret_file=str(path)) as server:
             kept = PlainClient(server.address, SECRET)
             path.write_text(f"new {SECRET[::-1]}\nold {SECRET}\n")
             server.send_signal(signal.SIGHUP)
@@ -346,7 +362,9 @@ class TestReload:
             kept.close()
 
     @pytest.mark.slow
-    def test_tls_files_that_change_are_taken_and_connections_kept(self, tmp_path: Path) -> None:
+    def test_tls_files_that_change_are_taken_and_connections_kept(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         sets = [make_certificates(_made(tmp_path / name)) for name in ("first", "second")]
         cert, key, ca = (tmp_path / name for name in ("cert.pem", "key.pem", "ca.pem"))
 
@@ -366,7 +384,7 @@ class TestReload:
 
         first, second = sets
         install(first)
-        with Server(tls_cert=str(cert), tls_key=str(key), tls_client_ca=str(ca)) as server:
+        with Server(program, tls_cert=str(cert), tls_key=str(key), tls_client_ca=str(ca)) as server:
             assert server.url.startswith("ticketings://")
             context = ssl.create_default_context(cafile=first.ca)
             context.load_cert_chain(first.client_cert, first.client_key)
@@ -403,7 +421,7 @@ def test_localhost_needs_no_ipv6(program: list[str], tmp_path: Path) -> None:
     more = {"admin_listen": "localhost:5229"} if program == PYTHON else {}
 
     def server_at(listen: str) -> closing[Server]:
-        server = Server(listen=listen, http_listen="localhost:5228", **more)
+        server = Server(program, listen=listen, http_listen="localhost:5228", **more)
         server.program = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", *program]
         return closing(server)
 

@@ -46,7 +46,7 @@ NEEDS = dict.fromkeys(
 @pytest.fixture
 def start(program: list[str], stack: ExitStack) -> Start:
     def start(before: tuple[str, ...] = (), **settings: str) -> Server:
-        return stack.enter_context(Server(program=[*before, *program], **settings))
+        return stack.enter_context(Server([*before, *program], **settings))
 
     return start
 
@@ -70,13 +70,13 @@ def samples(server: Server) -> dict[tuple[str, ...], float]:
 
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
-def test_a_setting_is_supported_or_refused(setting: Setting) -> None:
-    rows = [line.split() for line in run("--print-settings").stdout.splitlines()]
+def test_a_setting_is_supported_or_refused(program: list[str], setting: Setting) -> None:
+    rows = [line.split() for line in run(program, "--print-settings").stdout.splitlines()]
     defaults = {name: value for name, value, _ in rows}
     if setting.name not in defaults:
         for called, done in (
-            (setting.flag, run(setting.flag, setting.example)),
-            (setting.env, run(**{setting.env: setting.example})),
+            (setting.flag, run(program, setting.flag, setting.example)),
+            (setting.env, run(program, **{setting.env: setting.example})),
         ):
             assert done.returncode == 2
             assert re.search(rf"{called} is not supported.* use ticketing-server", done.stderr)
@@ -97,7 +97,7 @@ def test_a_setting_is_supported_or_refused(setting: Setting) -> None:
             code = 2 if setting.name == "max-memory" and value < 128 << 20 else 0
         safe = {"TICKETING_SECRET": SECRET, "TICKETING_RESTART_GRACE": "0"}
         safe |= NEEDS.get(setting.name, {})
-        done = run("--print-settings", **safe | {setting.env: f" {text}\r"})
+        done = run(program, "--print-settings", **safe | {setting.env: f" {text}\r"})
         assert done.returncode == code, (text, done.stderr)
 
 
@@ -124,20 +124,22 @@ def test_a_setting_is_supported_or_refused(setting: Setting) -> None:
         ("--ready-file=absent/ready", {}, "a directory that exists"),
     ],
 )
-def test_wrong_settings(words: str, variables: dict[str, str], cause: str) -> None:
-    done = run("--print-settings", *words.split(), **variables)
+def test_wrong_settings(
+    program: list[str], words: str, variables: dict[str, str], cause: str
+) -> None:
+    done = run(program, "--print-settings", *words.split(), **variables)
     assert done.returncode == 2
     assert cause in done.stderr
     assert SECRET not in done.stderr
 
 
-def test_check(start: Start, tmp_path: Path) -> None:
-    assert run("--check", "--listen=127.0.0.1:0").stdout == "ticketingd would start\n"
-    taken = run("--check", "--listen={}:{}".format(*start().address), "--http-listen=off")
+def test_check(program: list[str], start: Start, tmp_path: Path) -> None:
+    assert run(program, "--check", "--listen=127.0.0.1:0").stdout == "ticketingd would start\n"
+    taken = run(program, "--check", "--listen={}:{}".format(*start().address), "--http-listen=off")
     assert taken.returncode == 3
     files = make_certificates(tmp_path)
     tls = (f"--tls-cert={files.server_cert}", f"--tls-key={files.client_key}")
-    mismatch = run("--check", "--listen=127.0.0.1:0", *tls)
+    mismatch = run(program, "--check", "--listen=127.0.0.1:0", *tls)
     assert mismatch.returncode == 2
     assert "does not belong to" in mismatch.stderr
 
@@ -148,7 +150,7 @@ def test_the_metrics_are_those_of_the_reference(start: Start, tmp_path: Path) ->
     tls = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
     tls["tls_client_ca"] = str(files.ca)
     found = []
-    with Server(program=PYTHON, listen=f"{listen}2", **tls) as reference:
+    with Server(PYTHON, listen=f"{listen}2", **tls) as reference:
         for server in (start(listen=listen, **tls), reference):
             with ticketing.sync.connect(server.url) as client, client.acquire("a key"):
                 found.append(samples(server))
@@ -185,11 +187,11 @@ def test_the_pages(start: Start) -> None:
     ],
 )
 def test_files_that_contradict_each_other(
-    tmp_path: Path, secrets: str, rules: str, cause: str
+    program: list[str], tmp_path: Path, secrets: str, rules: str, cause: str
 ) -> None:
     (tmp_path / "secrets").write_text(secrets)
     (tmp_path / "rules").write_text(rules)
-    done = run("--print-settings", "--secret-file=secrets", "--access-file=rules")
+    done = run(program, "--print-settings", "--secret-file=secrets", "--access-file=rules")
     assert done.returncode == 2
     assert cause in done.stderr
     assert SECRET not in done.stderr
@@ -217,7 +219,7 @@ def test_a_malformed_access_file_keeps_the_old_rules_and_a_missing_rule_refuses(
 @pytest.mark.parametrize("style", ["text", "json"])
 def test_a_key_is_logged_as_the_reference_logs_it(start: Start, style: str) -> None:
     found = []
-    with Server(program=PYTHON, log_format=style) as reference:
+    with Server(PYTHON, log_format=style) as reference:
         for server in (start(log_format=style), reference):
             with ticketing.sync.connect(server.url) as client:
                 ticket = client.acquire('größe, "x"\n\u202e\\', lease=1.0)
@@ -242,10 +244,10 @@ def test_probes_work_when_clients_have_used_up_the_descriptors(start: Start) -> 
     lock_once(server.url)
 
 
-def test_the_health_check_of_the_image(start: Start) -> None:
+def test_the_health_check_of_the_image(program: list[str], start: Start) -> None:
     (check,) = re.findall(r"^HEALTHCHECK .* CMD (.*)", IMAGE.read_text(), re.MULTILINE)
     _, *words = json.loads(check)
     address = f"127.0.0.1:{free_ports(1)[0]}"
-    assert run(*words, TICKETING_HTTP_LISTEN=address).returncode == 1
+    assert run(program, *words, TICKETING_HTTP_LISTEN=address).returncode == 1
     start(http_listen=address)
-    assert run(*words, TICKETING_HTTP_LISTEN=address).returncode == 0
+    assert run(program, *words, TICKETING_HTTP_LISTEN=address).returncode == 0

@@ -12,7 +12,7 @@ from ticketing_server.cluster.entries import REQUESTS_MAX
 from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
-from tests.programs.admin_tool import admin, back_up
+from tests.programs.admin_tool import PYTHON_TOOL, back_up
 from tests.programs.durable_servers import (
     FILLER,
     KEEPS_WAITERS,
@@ -57,7 +57,7 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 24) as disk,
-        durable(tmp_path / "disk/data", [*disk.prefix, *program]) as server,
+        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
     ):
         assert answer(server, b"before") == c.REPLY_GRANTED
         ballast = disk.fill()
@@ -96,7 +96,7 @@ def test_a_log_that_cannot_grow_for_lack_of_inodes_says_so(
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 200, files=20) as disk,
-        durable(tmp_path / "disk/data", [*disk.prefix, *program]) as server,
+        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
     ):
         with suppress(OSError):
             for number in range(20):
@@ -111,9 +111,9 @@ def test_a_disk_that_is_too_small_for_the_limits_draws_a_warning(
     warning, data = "at least 4566 MiB", tmp_path / "disk/data"
     with small_disk(tmp_path / "disk", 64) as disk:
         inside = [*disk.prefix, *program]
-        done = run("--check", "--listen=127.0.0.1:0", f"--data-dir={data}", program=inside)
+        done = run(inside, "--check", "--listen=127.0.0.1:0", f"--data-dir={data}")
         assert (done.returncode, warning in done.stderr) == (0, True), done.stderr
-        with durable(data, inside) as server:
+        with durable(inside, data) as server:
             server.logs(f"warning.*{warning}")
 
 
@@ -124,7 +124,7 @@ def test_the_least_disk_is_enough_for_a_table_at_its_limits(
     keys = [b"%0128d" % key for key in range(16)]
     with (
         small_disk(tmp_path / "disk", 126) as disk,
-        durable(tmp_path / "disk/data", [*disk.prefix, *program], **KEEPS_WAITERS, **limits) as it,
+        durable([*disk.prefix, *program], tmp_path / "disk/data", **KEEPS_WAITERS, **limits) as it,
     ):
         hold_sets(it, 1)
         with flooder(it) as client:
@@ -145,7 +145,7 @@ def test_a_server_recovers_from_a_disk_that_its_log_has_filled(
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 64) as disk,
-        durable(tmp_path / "disk/data", [*disk.prefix, *program]) as server,
+        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
     ):
         hold_sets(server, LARGE_TABLE_SETS)
         for is_restarted in (False, True, False):
@@ -161,7 +161,7 @@ def test_a_server_recovers_from_a_disk_that_its_log_has_filled(
 def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
     program: list[str], tmp_path: Path
 ) -> None:
-    with Cluster(tmp_path) as cluster, ExitStack() as disks:
+    with Cluster(program, tmp_path) as cluster, ExitStack() as disks:
         for slot, node in enumerate(cluster.nodes):
             node.program = [*disks.enter_context(small_disk(tmp_path / str(slot), 48)).prefix]
             node.program += program
@@ -186,12 +186,12 @@ def test_a_cluster_recovers_if_it_is_restarted_with_full_disks(
     ids=["only tickets", "quick to copy", "huge"],
 )
 def test_the_log_is_bounded_although_the_replay_never_ends(
-    sets: int, waiters: int, tmp_path: Path
+    program: list[str], sets: int, waiters: int, tmp_path: Path
 ) -> None:
     def size() -> int:
         return sum(file.stat().st_size for file in tmp_path.glob("wal-*") if file.exists())
 
-    with durable(tmp_path, **KEEPS_WAITERS) as server:
+    with durable(program, tmp_path, **KEEPS_WAITERS) as server:
         hold_sets(server, sets, key_bytes=8)
         make_queue_long(server, waiters)
         with injected(server.pid, "pread64", "delay_enter=600s"):
@@ -218,8 +218,10 @@ def behind(cluster: Cluster) -> tuple[Server, int]:
 
 
 @only_ticketingd("The Python server keeps its log's entries in memory.")
-def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(tmp_path: Path) -> None:
-    with Cluster(tmp_path) as cluster:
+def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
+    program: list[str], tmp_path: Path
+) -> None:
+    with Cluster(program, tmp_path) as cluster:
         leader, slot = behind(cluster)
         with flooder(leader) as client:
             client.execute(FILLER * 10)
@@ -234,9 +236,9 @@ def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(tmp_path: P
 
 @pytest.mark.parametrize("trouble", ["delay_enter=600s", "error=ENOSPC"])
 def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
-    trouble: str, tmp_path: Path
+    program: list[str], trouble: str, tmp_path: Path
 ) -> None:
-    with Cluster(tmp_path, admin_listen="127.0.0.1:0") as cluster:
+    with Cluster(program, tmp_path, admin_listen="127.0.0.1:0") as cluster:
         leader, slot = behind(cluster)
         # A node gives no backup until it has been current once, so this one falls behind later.
         follower = cluster.nodes[2]
@@ -258,6 +260,8 @@ def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
             follower.send_signal(signal.SIGCONT)
             eventually(lambda: "snapshot_installed" in follower.log, "the snapshot arrives")
             address = follower.values("admin-listen")[0]
-            assert admin(["snapshot", str(tmp_path / "backup"), "--address", address]) == 0
+            assert (
+                PYTHON_TOOL.run(["snapshot", str(tmp_path / "backup"), "--address", address]) == 0
+            )
             assert not list((tmp_path / "2").glob(file.name))
         wait_until_ready(follower)

@@ -30,7 +30,7 @@ def with_unread_log(command: list[str], folder: Path, **settings: str) -> Iterat
         while end.write(bytes(4096)):
             pass
         redirected = ["sh", "-c", 'exec "$@" 2>"$0"', str(pipe), *command]
-        with closing(durable(folder / "data", redirected, **settings)) as server:
+        with closing(durable(redirected, folder / "data", **settings)) as server:
             yield server
 
 
@@ -49,8 +49,8 @@ def test_a_panic_ends_ticketingd_although_nobody_reads_its_log(
 
 
 @only_ticketingd("Only Rust panics.")
-def test_a_panic_is_reported(tmp_path: Path) -> None:
-    with durable(tmp_path) as server:
+def test_a_panic_is_reported(program: list[str], tmp_path: Path) -> None:
+    with durable(program, tmp_path) as server:
         with (
             injected(server.pid, "getrandom", "error=EIO"),
             socket.create_connection(server.address),
@@ -82,7 +82,7 @@ def test_a_failed_start_ends_although_nobody_reads_the_log(
             assert server.wait() == 3
 
 
-def test_sighup_during_the_start_is_harmless(tmp_path: Path) -> None:
+def test_sighup_during_the_start_is_harmless(program: list[str], tmp_path: Path) -> None:
     pipe, ends = tmp_path / "secrets", []
     os.mkfifo(pipe)
 
@@ -91,7 +91,7 @@ def test_sighup_during_the_start_is_harmless(tmp_path: Path) -> None:
             ends.append(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
         return bool(ends)
 
-    with closing(durable(tmp_path / "data", secret_file=str(pipe))) as server:
+    with closing(durable(program, tmp_path / "data", secret_file=str(pipe))) as server:
         server.begin()
         eventually(is_being_read, "the server reads its secrets")
         server.send_signal(signal.SIGHUP)

@@ -28,8 +28,8 @@ FILES = 128
 SHORT = "Too many open files"
 
 
-def running(stack: ExitStack, path: Path, **settings: str) -> Cluster:
-    cluster = stack.enter_context(Cluster(path, **settings))
+def running(program: list[str], stack: ExitStack, path: Path, **settings: str) -> Cluster:
+    cluster = stack.enter_context(Cluster(program, path, **settings))
     start_together(cluster.nodes)
     wait_until_ready(*cluster.nodes)
     return cluster
@@ -78,7 +78,7 @@ def test_silent_connections_leave_the_log_its_descriptors(
 ) -> None:
     (tmp_path / "admin").write_text("a" * 32)
     admin = {"admin_listen": "127.0.0.1:0", "admin_secret_file": str(tmp_path / "admin")}
-    cluster = running(stack, tmp_path, **(admin if port == "admin-listen" else {}))
+    cluster = running(program, stack, tmp_path, **(admin if port == "admin-listen" else {}))
     slot = cluster.leader(WAIT_S, unanimous=True)
     leader = cluster.nodes[slot]
     client = stack.enter_context(flooder(leader))
@@ -98,9 +98,9 @@ def test_silent_connections_leave_the_log_its_descriptors(
 @pytest.mark.parametrize("slot", [0, 2], ids=["dialling", "dialled"])
 @pytest.mark.parametrize("is_full", [False, True], ids=["alone", "with clients"])
 def test_silent_connections_do_not_displace_a_peer(
-    slot: int, is_full: bool, stack: ExitStack, tmp_path: Path
+    program: list[str], slot: int, is_full: bool, stack: ExitStack, tmp_path: Path
 ) -> None:
-    beside = Beside(stack, tmp_path, slot)
+    beside = Beside(program, stack, tmp_path, slot)
     beside.node.start()
     if is_full:
         resource.prlimit(beside.node.pid, resource.RLIMIT_NOFILE, (FILES, FILES))
@@ -117,14 +117,14 @@ def test_silent_connections_do_not_displace_a_peer(
     assert SHORT not in beside.node.log
 
 
-def test_the_log_goes_on_in_a_segment_that_is_prepared(tmp_path: Path) -> None:
+def test_the_log_goes_on_in_a_segment_that_is_prepared(program: list[str], tmp_path: Path) -> None:
     def is_prepared() -> bool:
         with suppress(FileNotFoundError):
             held = (it.readlink().name for it in Path(f"/proc/{server.pid}/fd").iterdir())
             return "spare" in held and (tmp_path / "spare").stat().st_size == 8 << 20
         return False
 
-    with durable(tmp_path) as server, flooder(server) as client:
+    with durable(program, tmp_path) as server, flooder(server) as client:
         for _ in range(13):
             client.execute(FILLER)
         eventually(is_prepared, "the next segment is prepared")
@@ -138,8 +138,10 @@ def test_the_log_goes_on_in_a_segment_that_is_prepared(tmp_path: Path) -> None:
 
 
 @only_ticketingd("The Python server keeps its log's entries in memory.")
-def test_a_replay_waits_for_a_descriptor(stack: ExitStack, tmp_path: Path) -> None:
-    cluster = running(stack, tmp_path)
+def test_a_replay_waits_for_a_descriptor(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    cluster = running(program, stack, tmp_path)
     assert answer(cluster.nodes[cluster.leader(WAIT_S, unanimous=True)], b"key") == c.REPLY_GRANTED
     for node in cluster.nodes:
         node.kill()
@@ -153,8 +155,10 @@ def test_a_replay_waits_for_a_descriptor(stack: ExitStack, tmp_path: Path) -> No
     assert answer(cluster.nodes[cluster.leader(WAIT_S)], b"key") == c.REPLY_TIMED_OUT
 
 
-def test_a_new_node_waits_for_a_descriptor(stack: ExitStack, tmp_path: Path) -> None:
-    cluster = stack.enter_context(Cluster(tmp_path))
+def test_a_new_node_waits_for_a_descriptor(
+    program: list[str], stack: ExitStack, tmp_path: Path
+) -> None:
+    cluster = stack.enter_context(Cluster(program, tmp_path))
     first, *others = cluster.nodes
     first.start()
     assert readiness(first).startswith("no leader is known")
@@ -170,9 +174,9 @@ def test_a_new_node_waits_for_a_descriptor(stack: ExitStack, tmp_path: Path) -> 
 
 @only_ticketingd("The Python server keeps its log's entries in memory.")
 def test_a_follower_catches_up_once_the_leader_can_open_its_log(
-    stack: ExitStack, tmp_path: Path
+    program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:
-    cluster = running(stack, tmp_path)
+    cluster = running(program, stack, tmp_path)
     slot = cluster.leader(WAIT_S, unanimous=True)
     leader, follower = cluster.nodes[slot], cluster.nodes[slot - 1]
     follower.kill()
@@ -195,7 +199,7 @@ def test_a_start_without_a_descriptor_can_be_repeated(
 ) -> None:
     made = make_certificates(tmp_path)
     (tmp_path / "secrets").write_text("a" * 32)
-    server = durable(tmp_path / "data", secret_file=str(tmp_path / "secrets"),
+    server = durable(program, tmp_path / "data", secret_file=str(tmp_path / "secrets"),
         tls_cert=str(made.server_cert), tls_key=str(made.server_key),
         ready_file=str(tmp_path / "ready"),
     )  # fmt: skip
@@ -215,10 +219,10 @@ def test_a_start_without_a_descriptor_can_be_repeated(
 def test_a_nested_directory_is_not_created_for_want_of_a_descriptor(
     program: list[str], tmp_path: Path
 ) -> None:
-    with durable(tmp_path):
+    with durable(program, tmp_path):
         pass
     refusing = strace(OPENS, "error=EMFILE", "-D", f"-P{tmp_path / 'identity'}")
-    with closing(durable(tmp_path / "inner", [*refusing, *program])) as server:
+    with closing(durable([*refusing, *program], tmp_path / "inner")) as server:
         with pytest.raises(ServerBroken):
             server.start()
         assert server.wait() == 6

@@ -35,9 +35,9 @@ def refuse_threads(stack: ExitStack, *servers: Server) -> None:
         stack.enter_context(injected(server.pid, THREADS, "error=EAGAIN"))
 
 
-def test_a_peer_with_a_host_name_is_dialled_again(tmp_path: Path) -> None:
+def test_a_peer_with_a_host_name_is_dialled_again(program: list[str], tmp_path: Path) -> None:
     with ExitStack() as stack:
-        named = Beside(stack, tmp_path, 0, "localhost")
+        named = Beside(program, stack, tmp_path, 0, "localhost")
         named.listener.listen()
         named.node.start()
         control, _ = named.pair()
@@ -48,8 +48,8 @@ def test_a_peer_with_a_host_name_is_dialled_again(tmp_path: Path) -> None:
         assert named.node.terminate() == 0
 
 
-def test_the_log_grows_and_is_replaced_by_a_snapshot(tmp_path: Path) -> None:
-    with durable(tmp_path) as server, ExitStack() as stack:
+def test_the_log_grows_and_is_replaced_by_a_snapshot(program: list[str], tmp_path: Path) -> None:
+    with durable(program, tmp_path) as server, ExitStack() as stack:
         refuse_threads(stack, server)
         with flooder(server) as client:
             while (tmp_path / "wal-000000000001").exists():
@@ -60,16 +60,16 @@ def test_the_log_grows_and_is_replaced_by_a_snapshot(tmp_path: Path) -> None:
 
 
 @only_python("ticketingd has one event loop.")
-def test_the_python_server_stops_gracefully_on_asyncios_loop() -> None:
-    with Server(loop="asyncio") as server, ExitStack() as stack:
+def test_the_python_server_stops_gracefully_on_asyncios_loop(program: list[str]) -> None:
+    with Server(program, loop="asyncio") as server, ExitStack() as stack:
         refuse_threads(stack, server)
         assert server.terminate() == 0
 
 
-def test_a_changed_secret_is_loaded(tmp_path: Path) -> None:
+def test_a_changed_secret_is_loaded(program: list[str], tmp_path: Path) -> None:
     secrets = tmp_path / "secrets"
     secrets.write_text("a" * 32)
-    with durable(tmp_path / "data", secret_file=str(secrets)) as server:
+    with durable(program, tmp_path / "data", secret_file=str(secrets)) as server:
         with ExitStack() as stack:
             refuse_threads(stack, server)
             secrets.write_text("b" * 32)
@@ -77,8 +77,8 @@ def test_a_changed_secret_is_loaded(tmp_path: Path) -> None:
         assert "bug" not in server.log
 
 
-def test_followers_catch_up_from_a_large_snapshot(tmp_path: Path) -> None:
-    with Cluster(tmp_path) as cluster, ExitStack() as stack:
+def test_followers_catch_up_from_a_large_snapshot(program: list[str], tmp_path: Path) -> None:
+    with Cluster(program, tmp_path) as cluster, ExitStack() as stack:
         start_together(cluster.nodes)
         wait_until_ready(*cluster.nodes)
         slot = cluster.leader(WAIT_S, unanimous=True)
@@ -101,8 +101,8 @@ def test_followers_catch_up_from_a_large_snapshot(tmp_path: Path) -> None:
 
 
 @only_ticketingd("The Python server needs a new process for that.")
-def test_ticketingd_replays_its_log_for_a_snapshot(tmp_path: Path) -> None:
-    with durable(tmp_path, **KEEPS_WAITERS) as server, ExitStack() as stack:
+def test_ticketingd_replays_its_log_for_a_snapshot(program: list[str], tmp_path: Path) -> None:
+    with durable(program, tmp_path, **KEEPS_WAITERS) as server, ExitStack() as stack:
         make_queue_long(server)
         refuse_threads(stack, server)
         while not list(tmp_path.glob("snapshot-*")):
@@ -115,7 +115,7 @@ def test_a_start_without_threads_can_be_repeated(program: list[str], tmp_path: P
     for first in count(1):
         # With -D, the server and not strace is the test's child.
         refusing = strace(THREADS, f"error=EAGAIN:when={first}+", "-D")
-        with closing(durable(tmp_path, [*refusing, *program])) as server:
+        with closing(durable([*refusing, *program], tmp_path)) as server:
             with suppress(ServerBroken):
                 server.start()
                 assert answer(server, b"key") == c.REPLY_GRANTED
@@ -132,7 +132,7 @@ def test_an_admin_port_without_threads_exits_with_6(program: list[str]) -> None:
     user = ["setpriv", f"--reuid={100_000 + os.getpid()}", *access]
     for limit in count(1):
         limited = [*user, "prlimit", f"--nproc={limit}", *program]
-        with closing(Server(program=limited, **ADMIN)) as server:
+        with closing(Server(limited, **ADMIN)) as server:
             with suppress(ServerBroken):
                 server.start()
                 assert server.terminate() == 0

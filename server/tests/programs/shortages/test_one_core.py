@@ -54,8 +54,8 @@ def test_a_flood_fills_no_disk_and_costs_no_ticket(
     loadgen, core = build_loadgen(tmp_path / "loadgen"), max(os.sched_getaffinity(0))
     with ExitStack() as stack:
         disks = [stack.enter_context(small_disk(tmp_path / str(it), 1024)) for it in range(size)]
-        cluster = Cluster(tmp_path)
-        nodes = cluster.nodes if size > 1 else [durable(tmp_path / "0")]
+        cluster = Cluster(program, tmp_path)
+        nodes = cluster.nodes if size > 1 else [durable(program, tmp_path / "0")]
         for node, disk in zip(nodes, disks, strict=True):
             node.program = [*disk.prefix, "taskset", "--cpu-list", str(core), *program]
             stack.enter_context(node)

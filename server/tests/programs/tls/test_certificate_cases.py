@@ -113,9 +113,9 @@ def is_greeted(server: Server, client: ssl.SSLContext) -> bool:
 
 
 @pytest.fixture
-def server(files: TlsFiles) -> Iterator[Server]:
+def server(program: list[str], files: TlsFiles) -> Iterator[Server]:
     cert, key, ca = map(str, files.paths())
-    with closing(Server(tls_cert=cert, tls_key=key, tls_client_ca=ca)) as made:
+    with closing(Server(program, tls_cert=cert, tls_key=key, tls_client_ca=ca)) as made:
         yield made
 
 

@@ -18,8 +18,7 @@ import pytest
 from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, eventually
-from tests.programs.admin_tool import admin
-from tests.programs.marks import both_tools, starts_none
+from tests.programs.admin_tool import Tool
 from tests.programs.servers import Server, node_settings, run
 from tests.programs.tls.certificate_maker import certificates_of
 
@@ -66,11 +65,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
 def check(command: list[str], settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
     flags = [f"--{name}={value}" for name, value in settings.items()]
     flags += ["--listen=127.0.0.1:0", "--http-listen=off", "--check"]
-    return run(*flags, program=command)
-
-
-def server_of(command: list[str], settings: dict[str, str]) -> Server:
-    return Server(program=command, **settings)
+    return run(command, *flags)
 
 
 def presented(address: tuple[str, int]) -> bytes | None:
@@ -100,7 +95,7 @@ def test_a_certificate_for_another_purpose(
     program: list[str], files: Files, prefix: str, words: dict[str, str], cause: str
 ) -> None:
     settings, cause = files.settings(prefix), f"--{prefix}tls-cert: .*{cause}"
-    with server_of(program, settings) as server:
+    with Server(program, **settings) as server:
         assert "extended key usage" not in server.log
         working = files.made["server"].der
         files.write(**words)
@@ -109,7 +104,7 @@ def test_a_certificate_for_another_purpose(
     checked = check(program, settings)
     assert checked.returncode == 0
     assert re.search(f"warning.*{cause}", checked.stderr)
-    with server_of(program, settings) as server:
+    with Server(program, **settings) as server:
         eventually(lambda: re.search(f"warning.*{cause}", server.log), "the start warns")
         # The certificate in use is no better, and would expire if it were kept.
         files.write(**words)
@@ -119,7 +114,7 @@ def test_a_certificate_for_another_purpose(
 
 @pytest.mark.parametrize("prefix", ["", "admin-"])
 def test_only_a_peer_needs_both_purposes(program: list[str], files: Files, prefix: str) -> None:
-    with server_of(program, files.settings(prefix)) as server:
+    with Server(program, **files.settings(prefix)) as server:
         files.write(server="purpose=server")
         reload_until(server, "reloaded")
         assert "extended key usage" not in server.log
@@ -129,7 +124,7 @@ def test_only_a_peer_needs_both_purposes(program: list[str], files: Files, prefi
 def test_a_probe_that_sends_nothing_is_not_logged(
     program: list[str], files: Files, prefix: str
 ) -> None:
-    with server_of(program, files.settings(prefix)) as server:
+    with Server(program, **files.settings(prefix)) as server:
         address = server.address_of(LISTEN[prefix])
         for port in (address, server.address_of("http-listen")):
             socket.create_connection(port, WAIT_S).close()
@@ -150,7 +145,7 @@ def test_a_probe_that_sends_nothing_is_not_logged(
 def test_a_handshake_that_ends_after_one_byte_is_logged(
     program: list[str], files: Files, prefix: str, event: str
 ) -> None:
-    with server_of(program, files.settings(prefix)) as server:
+    with Server(program, **files.settings(prefix)) as server:
         with socket.create_connection(server.address_of(LISTEN[prefix]), WAIT_S) as client:
             client.sendall(b"\x16")
         eventually(lambda: event in server.log, "the failure is logged")
@@ -222,7 +217,7 @@ def test_a_file_with_another_kind_of_block(program: list[str], files: Files) -> 
 
 
 def test_a_reload_names_the_same_causes(program: list[str], files: Files) -> None:
-    with server_of(program, files.settings("")) as server:
+    with Server(program, **files.settings("")) as server:
         files.write("{mid}{server}")
         reload_until(server, "reload_failed.*wrong order")
         files.write()
@@ -236,7 +231,7 @@ def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[li
     settings = files.settings("admin-")
     for name in ("admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"):
         settings[name] = str(shutil.copy(settings[name], tmp_path))
-    with server_of(program, settings) as server:
+    with Server(program, **settings) as server:
         yield [
             f"--address={server.values('admin-listen')[0]}", "--tls-name=localhost",
             f"--tls-ca={settings['admin-tls-client-ca']}", f"--tls-cert={files.cert}",
@@ -244,29 +239,26 @@ def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[li
         ]  # fmt: skip
 
 
-@both_tools
 def test_the_admin_command_explains_its_own_certificate(
-    admin_words: list[str], files: Files, capsys: pytest.CaptureFixture[str]
+    tool: Tool, admin_words: list[str], files: Files, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert admin(admin_words) == 0
+    assert tool.run(admin_words) == 0
     files.cert.write_text("{mid}{server}".format_map(files.made))
-    assert admin(admin_words) == 3
+    assert tool.run(admin_words) == 3
     assert re.search("--tls-cert: .* wrong order", capsys.readouterr().err)
     files.write(server="purpose=server")
-    assert admin(admin_words) == 3
+    assert tool.run(admin_words) == 3
     assert re.search("--tls-cert: .* lacks clientAuth", capsys.readouterr().err)
     files.write("{mid}")
-    assert admin(admin_words) == 3
+    assert tool.run(admin_words) == 3
     assert re.search("--tls-key: .* does not belong to", capsys.readouterr().err)
 
 
-@starts_none
 @pytest.mark.parametrize("form", BINARY)
-@both_tools
 def test_the_admin_command_names_a_binary_file(
-    files: Files, form: str, capsys: pytest.CaptureFixture[str]
+    tool: Tool, files: Files, form: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     part, path = make_binary(files, form)
     words = [f"--tls-ca={files.ca}", f"--tls-cert={files.cert}", f"--tls-key={files.key}"]
-    assert admin([f"--address=127.0.0.1:{free_ports(1)[0]}", *words, "status"]) == 2
+    assert tool.run([f"--address=127.0.0.1:{free_ports(1)[0]}", *words, "status"]) == 2
     assert f"--tls-{part}: '{path}' is {BINARY[form][1]}" in capsys.readouterr().err

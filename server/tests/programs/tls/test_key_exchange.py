@@ -22,10 +22,10 @@ ALERT_RECORD, ALERT_BYTES = 21, 7
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[Server]:
+def server(program: list[str], tmp_path: Path) -> Iterator[Server]:
     files = make_certificates(tmp_path)
     settings = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
-    with Server(**settings) as made:
+    with Server(program, **settings) as made:
         yield made
 
 

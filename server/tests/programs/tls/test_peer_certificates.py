@@ -39,7 +39,7 @@ NAMES = {
 
 
 def is_admitted(
-    folder: Path, case: Case, host: str = "localhost", version: str = "TLSv1_3"
+    program: list[str], folder: Path, case: Case, host: str = "localhost", version: str = "TLSv1_3"
 ) -> tuple[bool, bool]:
     """Return whether the reference and ticketingd finish a handshake with such a node."""
     made = certificates_of(case)
@@ -52,7 +52,7 @@ def is_admitted(
     other.set_ciphers("DEFAULT:@SECLEVEL=0")  # The dialling node must be the one to refuse.
     other.load_verify_locations(folder / "client_trusts")
     other.load_cert_chain(folder / "sends", folder / "client_key")
-    return reference_admits(files, other, host), ticketingd_admits(files, other, host)
+    return reference_admits(files, other, host), ticketingd_admits(program, files, other, host)
 
 
 def reference_admits(files: TlsFiles, other: ssl.SSLContext, host: str) -> bool:
@@ -69,13 +69,16 @@ def reference_admits(files: TlsFiles, other: ssl.SSLContext, host: str) -> bool:
     return True
 
 
-def ticketingd_admits(files: TlsFiles, other: ssl.SSLContext, host: str) -> bool:
+def ticketingd_admits(
+    program: list[str], files: TlsFiles, other: ssl.SSLContext, host: str
+) -> bool:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(WAIT_S)
         ports = free_ports(5)
         peers = [f"127.0.0.1:{ports[3]}", f"{host}:{listener.getsockname()[1]}"]
         peers.append(f"127.0.0.1:{ports[4]}")
         node = Server(
+            program,
             cluster=",".join(f"{peers[slot]}/127.0.0.1:{ports[slot]}" for slot in range(3)),
             slot="0", data_dir=str(files.cert.with_name("data")), peer_tls_cert=str(files.cert),
             peer_tls_key=str(files.key), peer_tls_ca=str(files.client_ca),
@@ -94,30 +97,32 @@ def ticketingd_admits(files: TlsFiles, other: ssl.SSLContext, host: str) -> bool
 
 
 @pytest.mark.parametrize("name", SHARED)
-def test_a_chain(tmp_path: Path, name: str) -> None:
+def test_a_chain(program: list[str], tmp_path: Path, name: str) -> None:
     case = SHARED[name]
     if "key=ed448" in case.values() and not is_ed448_enabled():
         pytest.skip("this system's OpenSSL has Ed448 turned off")
     words = case.get("client", "")
     # A certificate of version 1 has no alternative names.
     valid = "name=localhost" if "v1" in words.split() else "host=localhost"
-    reference, ours = is_admitted(tmp_path, case | {"client": f"{valid} {words}"})
+    reference, ours = is_admitted(program, tmp_path, case | {"client": f"{valid} {words}"})
     assert ours == (reference and "unsupported" not in case)
 
 
 @pytest.mark.parametrize("version", ["TLSv1_2", "TLSv1_3"])
 @pytest.mark.parametrize(("words", "is_valid"), NAMES.items())
-def test_a_name(tmp_path: Path, words: str, is_valid: bool, version: str) -> None:
-    found = is_admitted(tmp_path, {"client": words}, version=version)
+def test_a_name(
+    program: list[str], tmp_path: Path, words: str, is_valid: bool, version: str
+) -> None:
+    found = is_admitted(program, tmp_path, {"client": words}, version=version)
     assert found == (is_valid, is_valid)
 
 
 @pytest.mark.parametrize(("purpose", "is_valid"), [("server", True), ("client", False)])
-def test_a_purpose(tmp_path: Path, purpose: str, is_valid: bool) -> None:
+def test_a_purpose(program: list[str], tmp_path: Path, purpose: str, is_valid: bool) -> None:
     case = {"client": f"host=localhost purpose={purpose}"}
-    assert is_admitted(tmp_path, case) == (is_valid, is_valid)
+    assert is_admitted(program, tmp_path, case) == (is_valid, is_valid)
 
 
-def test_a_host_name_does_not_stand_for_an_ip_address(tmp_path: Path) -> None:
+def test_a_host_name_does_not_stand_for_an_ip_address(program: list[str], tmp_path: Path) -> None:
     case = {"client": "name=127.0.0.1 host=127.0.0.1"}
-    assert is_admitted(tmp_path, case, "127.0.0.1") == (False, False)
+    assert is_admitted(program, tmp_path, case, "127.0.0.1") == (False, False)

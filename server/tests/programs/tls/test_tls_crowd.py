@@ -129,7 +129,7 @@ def stage(
         if program != PYTHON:
             pytest.skip("ticketingd has one event loop")
         settings["loop"] = request.param
-    return Stage(stack.enter_context(Server(**settings)), files.ca, stack)
+    return Stage(stack.enter_context(Server(program, **settings)), files.ca, stack)
 
 
 @pytest.mark.parametrize("is_accepted", [True, False], ids=["accepted", "in the backlog"])
