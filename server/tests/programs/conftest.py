@@ -6,14 +6,16 @@ import os
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from zlib import crc32
 
 import pytest
 from ticketing_server import testing
 
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
-from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
+from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME, sampled_in_python
 from tests.programs.servers import PYTHON, ticketingd
 
+_ONE_MODE = sampled_in_python("Its tests take turns with the modes.")
 _ALWAYS_PYTHON = (
     testing,
     testing.ServerProcess,
@@ -37,6 +39,28 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     names = only.args[:1] if (only := find("only")) else marks
     programs = [pytest.param(name, marks=marks[name]) for name in names]
     metafunc.parametrize("program", programs, indirect=True, scope="module")
+
+
+@pytest.hookimpl(tryfirst=True)  # The sample must not depend on -k or -m.
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Thin out the Python server's cases of the tests that are `sampled_in_python`."""
+    tests: dict[tuple[str, bool], list[pytest.Item]] = {}
+    for item in items:
+        if (
+            item.get_closest_marker("sampled_in_python")
+            and item.callspec.params["program"] == PYTHON_NAME
+            and not any(word.endswith(item.name) for word in config.args)
+        ):
+            is_slow = item.get_closest_marker("slow") is not None
+            tests.setdefault((item.nodeid.partition("[")[0], is_slow), []).append(item)
+    left_out = set()
+    for (name, _), cases in tests.items():
+        # Each test begins at a case of its own, so that the Python server meets every mode.
+        first = crc32(name.encode()) % min(3, len(cases))
+        # The shift after each three cases varies a parameter that has three values.
+        left_out |= {case for at, case in enumerate(cases) if (at + at // 3) % 3 != first}
+    config.hook.pytest_deselected(items=[*left_out])
+    items[:] = [item for item in items if item not in left_out]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -63,7 +87,7 @@ def stack() -> Iterator[ExitStack]:
         yield opened
 
 
-@pytest.fixture(params=["memory", "durable"])
+@pytest.fixture(params=[pytest.param(it, marks=_ONE_MODE) for it in ("memory", "durable")])
 def mode(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
     """The settings of a single server, with and without a data directory."""
     return {"data_dir": str(tmp_path / "data")} if request.param == "durable" else {}

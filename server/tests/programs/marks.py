@@ -1,8 +1,10 @@
-"""Says why a test doesn't run against both programs, or is slow with one of them."""
+"""Says why a test doesn't run against both programs, or runs only in part or rarely."""
 
 from __future__ import annotations
 
 import pytest
+
+from tools.builds.released import COMMITS
 
 PYTHON_NAME, TICKETINGD_NAME = "ticketing-server", "ticketingd"
 
@@ -13,6 +15,22 @@ def only_python(why: str) -> pytest.MarkDecorator:
 
 def only_ticketingd(why: str) -> pytest.MarkDecorator:
     return pytest.mark.only(TICKETINGD_NAME, why)
+
+
+def sampled_in_python(why: str) -> pytest.MarkDecorator:
+    """ticketingd runs all cases of the test, and the Python server a fixed third of them.
+
+    `why` says what covers the others in Python. A case that is named by its id always runs.
+    """
+    return pytest.mark.sampled_in_python(why)
+
+
+def releases(*commits: str) -> list[object]:
+    """Return the cases of a test that runs the programs of these releases."""
+    return [
+        pytest.param(it, marks=() if it == COMMITS[-1] else pytest.mark.older_releases)
+        for it in commits
+    ]
 
 
 starts_both = only_ticketingd("It starts the Python server beside the program.")

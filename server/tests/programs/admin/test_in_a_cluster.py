@@ -15,9 +15,10 @@ from ticketing_server.cluster import snapshot_file
 
 from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at, give_lead
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, status, ticketingd
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, sampled_in_python("Its tests take turns with the followers.")]
 
 
 @pytest.fixture(params=["alike", "mixed"])

@@ -15,7 +15,7 @@ import pytest
 from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP, State, check, files, state_of, unpack
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
-from tests.programs.marks import compares_tools
+from tests.programs.marks import compares_tools, sampled_in_python
 from tests.programs.refusals import strace
 from tests.programs.servers import PYTHON, Server, released_server, ticketingd
 from tools.builds import released
@@ -69,6 +69,7 @@ class Trial:
                 yield f"{name} {number}"
 
 
+@sampled_in_python("The next test shows that both tools take the same steps.")
 @pytest.mark.parametrize("case", CASES)
 def test_a_kill_leaves_the_old_state_or_the_new_one_or_a_refusal(
     tool: Tool, case: str, tmp_path: Path
@@ -129,10 +130,15 @@ def test_both_tools_write_and_sync_in_the_same_order(case: str, tmp_path: Path) 
 
 
 @compares_tools
-def test_no_release_starts_on_a_part_of_the_files(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "commits",
+    [released.COMMITS[-1:], pytest.param(released.COMMITS[:-1], marks=pytest.mark.older_releases)],
+    ids=["newest", "older"],
+)
+def test_no_release_starts_on_a_part_of_the_files(commits: tuple[str, ...], tmp_path: Path) -> None:
     trial = Trial(RUST_TOOL, "cab426a/durable", "set-aside --yes", tmp_path)
     whole = {path.name for path in trial.path.iterdir()}
-    programs = [PYTHON, ticketingd(), *map(released_server, released.COMMITS)]
+    programs = [PYTHON, ticketingd(), *map(released_server, commits)]
     seen = set()
     for place in trial.kills(trial.trace()):
         names = frozenset(path.name for path in trial.path.iterdir() if path.is_file())

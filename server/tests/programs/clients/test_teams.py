@@ -14,7 +14,10 @@ from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import eventually
 from tests.plain_client import PlainClient
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import PYTHON, Server, running_cluster
+
+pytestmark = sampled_in_python("Its tests take turns with the kinds of server.")
 
 A, B, OPS = "the-secret-of-team-a", "the-secret-of-team-b", "the-secret-of-operators"
 NEW = "the-secret-of-a-new-team"

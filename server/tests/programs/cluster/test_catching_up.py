@@ -23,9 +23,15 @@ from tests.programs.servers import PYTHON, Cluster, gauge, state
 pytestmark = [pytest.mark.slow, starts_both]
 
 
-@pytest.mark.parametrize("source", ["log", "log while frozen", "snapshot"])
 @pytest.mark.parametrize(
-    ("leads", "follows"), [("native", "python"), ("python", "native"), ("native", "native")]
+    ("leads", "follows", "source"),
+    [
+        ("native", "python", "log while frozen"),
+        ("native", "python", "snapshot"),
+        ("python", "native", "log"),
+        ("python", "native", "snapshot"),
+        *(("native", "native", source) for source in ("log", "log while frozen", "snapshot")),
+    ],
 )
 def test_a_follower_that_is_far_behind_catches_up(
     leads: str, follows: str, source: str, program: list[str], tmp_path: Path

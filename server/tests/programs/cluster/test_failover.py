@@ -14,6 +14,7 @@ from ticketing_server.storage import store
 from ticketing_server.testing import make_certificates
 
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.programs.marks import only_ticketingd
 from tests.programs.servers import Cluster, gauge, running_cluster
 
 pytestmark = pytest.mark.slow_in_python
@@ -35,6 +36,7 @@ def test_the_log_promises_no_more_than_there_is(cluster: Cluster) -> None:
     assert "try it" not in node.log
 
 
+@only_ticketingd("The harness's cluster cases do this with the Python server.")
 def test_clients_go_on_when_the_leader_is_killed(cluster: Cluster) -> None:
     with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
         held = client.acquire("held", lease=600.0)
@@ -80,6 +82,7 @@ def test_an_empty_directory_joins_in_place_of_the_one_before(cluster: Cluster) -
         client.acquire("key").release()
 
 
+@only_ticketingd("The harness's cluster cases do this with the Python server.")
 def test_a_leader_that_was_paused_is_no_leader_when_it_goes_on(cluster: Cluster) -> None:
     leader = cluster.leader()
     term = gauge(cluster.nodes[leader], "raft_term")
@@ -109,6 +112,7 @@ def test_without_a_majority_nobody_is_ready(cluster: Cluster) -> None:
     assert gauge(node, f'raft_peer_up{{peer="{(leader + 1) % 3}"}}') == 0
 
 
+@only_ticketingd("The harness's cluster cases do this with the Python server.")
 def test_all_killed_at_once_come_back_with_all(cluster: Cluster) -> None:
     with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
         held = client.acquire("held", lease=600.0)

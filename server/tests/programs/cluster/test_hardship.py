@@ -17,6 +17,7 @@ from ticketing_server.testing import ServerBroken, start_together
 from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import durable
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import Cluster, Server, state
 from tests.programs.system_faults import SystemFaults
 
@@ -28,6 +29,7 @@ FILES = 128
 LEADS = "\nticketing_raft_is_leader 1"
 
 
+@sampled_in_python("tests/cluster/test_slow_disks.py has the rules.")
 @pytest.mark.parametrize("size", [1, 3])
 def test_with_syncs_of_two_seconds_keys_are_granted_and_a_holder_keeps_its_ticket(
     program: list[str], size: int, tmp_path: Path

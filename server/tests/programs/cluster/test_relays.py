@@ -19,7 +19,7 @@ from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, eventually
 from tests.programs.flood import acquire, cancel, frame
-from tests.programs.marks import only_python, starts_both
+from tests.programs.marks import only_python, releases, sampled_in_python, starts_both
 from tests.programs.relayed import SECRET, SLOT_AT, Relayed, wait_until_closed
 from tests.programs.servers import PYTHON, gauge, released_server, run, status
 
@@ -51,6 +51,7 @@ def use_a_relay(nodes: Relayed) -> None:
     assert not any(node.logged(" bug| peer_refused") for node in nodes.cluster.nodes)
 
 
+@sampled_in_python("It has both roles in test_both_servers_relay_to_each_other.")
 @with_and_without_tls
 def test_a_relayed_client_is_served_by_the_leader(
     program: list[str], stack: ExitStack, tmp_path: Path, tls
@@ -172,7 +173,7 @@ def test_some_settings_rule_relays_out(
     Relayed(program, stack, tmp_path, tls, own, **settings).expect_no_relay()
 
 
-@pytest.mark.parametrize("commit", ["e7edcf54", "0985f19c"])
+@pytest.mark.parametrize("commit", releases("e7edcf54", "0985f19c"))
 def test_a_leader_from_before_relays_is_never_dialled(
     stack: ExitStack, tmp_path: Path, program: list[str], commit: str
 ) -> None:

@@ -10,6 +10,7 @@ from ticketing_server.peers.frames import APPEND
 
 from tests.patience import WAIT_S, eventually
 from tests.programs.linked_cluster import LinkedCluster, at_once
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import PYTHON, status, ticketingd
 
 pytestmark = pytest.mark.slow
@@ -69,6 +70,7 @@ def test_a_leader_that_gives_way_names_the_mtu(program: list[str], tmp_path: Pat
         assert cluster.leading() is not leader
 
 
+@sampled_in_python("ticketingd's mixed cluster has a Python node too.")
 @pytest.mark.parametrize("followers", ["alike", "mixed"])
 def test_a_cluster_serves_while_all_links_are_slow(
     followers: str, program: list[str], tmp_path: Path

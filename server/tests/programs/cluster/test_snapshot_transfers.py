@@ -15,6 +15,7 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import answer, outrun_the_trailing_log
 from tests.programs.linked_cluster import LinkedCluster
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import ADMIN, Cluster, Server, status
 
 pytestmark = pytest.mark.slow
@@ -66,6 +67,7 @@ def leave_only(cluster: Cluster, leader: Server) -> None:
     )
 
 
+@sampled_in_python("tests/driver/test_node_driver.py has each kind of damage.")
 @SPOILS
 def test_a_leader_replaces_a_bad_file_from_memory(
     spoil: Callable[[Path], None], behind: tuple

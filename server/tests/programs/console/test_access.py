@@ -116,13 +116,15 @@ class TestHost:
             "a:b:c",
         ],
     )
-    def test_foreign_ones_see_no_keys(
-        self, program: list[str], stack: ExitStack, host: str
-    ) -> None:
-        pages = Pages(program, stack, **CONSOLE)
+    def test_foreign_ones_see_no_keys(self, pages: Pages, host: str) -> None:
         for path in ["/", "/status?x=1", "/console/keys", "/console/main.js"]:
             assert pages.get(path, host=host).status == 421
-        assert pages.denied == ["foreign_host"] * 4
+
+    def test_each_foreign_one_is_logged(self, program: list[str], stack: ExitStack) -> None:
+        pages = Pages(program, stack, **CONSOLE)
+        for host in ("evil.example", ""):
+            self.test_foreign_ones_see_no_keys(pages, host)
+        assert pages.denied == ["foreign_host"] * 8
 
     def test_scrapers_and_probes_may_use_any_name(self, pages: Pages) -> None:
         for path in ("/metrics", "/healthz", "/readyz"):

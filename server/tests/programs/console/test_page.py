@@ -15,9 +15,11 @@ from ticketing_server.protocol import constants_gen as c
 from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 from tests.programs.locks_in_use import locks_in_use
+from tests.programs.marks import only_ticketingd
 from tests.programs.servers import CONSOLE, Server, running_cluster, state
 
 pytestmark = pytest.mark.slow
+same_page = only_ticketingd("Other tests show that both servers have the same files and data.")
 
 CHROMIUM = shutil.which("chromium")
 SECRET = "secret-of-the-console-tests"
@@ -129,6 +131,7 @@ def secret_file(tmp_path: Path) -> str:
     return str(path)
 
 
+@same_page
 def test_every_node_shows_all_keys_and_queues(
     program: list[str], browser: Any, secret_file: str
 ) -> None:
@@ -219,6 +222,7 @@ def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
         opened.close()
 
 
+@same_page
 def test_who_is_next_is_only_said_where_the_queue_begins(
     program: list[str], browser: Any, secret_file: str
 ) -> None:
@@ -266,6 +270,7 @@ def test_keys_and_labels_stay_text(program: list[str], browser: Any) -> None:
         opened.close()
 
 
+@same_page
 def test_a_click_too_many_turns_only_one_page(program: list[str], browser: Any) -> None:
     with patient_server(program) as server, PlainClient(server.address) as holder:
         for number in range(120):
@@ -286,6 +291,7 @@ def test_a_click_too_many_turns_only_one_page(program: list[str], browser: Any) 
         opened.close()
 
 
+@same_page
 def test_skipping_to_the_content_keeps_the_view(program: list[str], browser: Any) -> None:
     with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
@@ -300,6 +306,7 @@ def test_skipping_to_the_content_keeps_the_view(program: list[str], browser: Any
         opened.close()
 
 
+@same_page
 @pytest.mark.parametrize("view", ["", "keys"])
 def test_an_old_list_of_keys_says_how_old_it_is(
     program: list[str], browser: Any, view: str
@@ -318,6 +325,7 @@ def test_an_old_list_of_keys_says_how_old_it_is(
         opened.close()
 
 
+@same_page
 @pytest.mark.parametrize("key", ["orders/42", "100%"])
 def test_a_link_to_a_key_may_be_decoded(program: list[str], browser: Any, key: str) -> None:
     with patient_server(program) as server:
@@ -327,6 +335,7 @@ def test_a_link_to_a_key_may_be_decoded(program: list[str], browser: Any, key: s
         opened.close()
 
 
+@same_page
 def test_says_that_the_server_does_not_answer_and_dims_the_rest(
     program: list[str], browser: Any
 ) -> None:
@@ -346,6 +355,7 @@ def test_says_that_the_server_does_not_answer_and_dims_the_rest(
     server.stop()
 
 
+@same_page
 def test_a_proxy_that_cannot_reach_the_server_is_no_answer(
     program: list[str], browser: Any
 ) -> None:
@@ -363,6 +373,7 @@ def test_a_proxy_that_cannot_reach_the_server_is_no_answer(
         opened.close()
 
 
+@same_page
 def test_says_why_it_shows_nothing(program: list[str], browser: Any) -> None:
     with patient_server(program) as server:
         opened = Opened(browser, server.http_url)
@@ -428,6 +439,7 @@ def test_a_search_is_kept_in_the_url_and_opens_on_enter(program: list[str], brow
         opened.close()
 
 
+@same_page
 def test_a_pause_of_grants_is_shown_with_the_keys(program: list[str], browser: Any) -> None:
     with patient_server(program, restart_grace="1h") as server:
         opened = Opened(browser, server.http_url)
@@ -452,6 +464,7 @@ def test_a_follower_links_to_the_console_of_the_leader(program: list[str], brows
         eventually(is_linked, "the follower links to the leader")
 
 
+@same_page
 @pytest.mark.parametrize(
     ("origin", "link"),
     [

@@ -19,6 +19,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 
 from tests.programs.durable_servers import durable
+from tests.programs.marks import sampled_in_python
 
 NEWER = TABLE_VERSION + 1
 
@@ -48,6 +49,7 @@ def write_newer(path: Path, what: str) -> None:
         (path / what).write_bytes(data + crc32(data).to_bytes(4, "big"))
 
 
+@sampled_in_python("test_directories.py gives it each of these directories.")
 @pytest.mark.parametrize("what", ["log", "table", "snapshot", "identity"])
 def test_a_node_that_was_rolled_back_is_told_to_keep_its_directory(
     program: list[str], what: str, tmp_path: Path

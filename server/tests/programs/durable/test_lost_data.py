@@ -16,6 +16,7 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, back_up
 from tests.programs.durable_servers import answer, durable
 from tests.programs.flood import CLIENT_IDS
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import CONSOLE, Cluster, Server, run, status
 
 
@@ -35,6 +36,7 @@ def made(program: list[str], path: Path) -> Path:
 
 
 class TestNestedDirectories:
+    @sampled_in_python("test_directories.py gives it each of these paths.")
     @pytest.mark.parametrize("new", ["data/node0", "data/empty", "data/empty/deep", "link/a", "."])
     def test_none_is_created_inside_or_directly_above_another(
         self, program: list[str], new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -12,6 +12,7 @@ from ticketing_server.testing import Certificates, make_certificates
 
 from tests.patience import eventually
 from tests.programs.hand_made_peer import Beside
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import CLUSTER_SECRET, PYTHON, Server
 from tests.programs.system_faults import HANG, SystemFaults
 
@@ -131,6 +132,7 @@ def test_a_certificate_must_contain_the_name_not_its_address(
     assert not named.lines("peer_up")
 
 
+@sampled_in_python("It is the peer in each of ticketingd's cases.")
 @pytest.mark.parametrize(
     ("slot", "own", "theirs", "event", "text"),
     [

@@ -31,6 +31,7 @@ from tests.patience import WAIT_S, eventually, wait_until_ready
 from tests.programs.durable_servers import write_lone_voter
 from tests.programs.flood import memory_bytes
 from tests.programs.hand_made_peer import CARD, Beside
+from tests.programs.marks import sampled_in_python
 
 OTHER_CLUSTER = b"o" * 16
 EITHER_END = pytest.mark.parametrize("unstarted", [0, 2], ids=["dials", "accepts"], indirect=True)
@@ -76,6 +77,7 @@ def test_a_pair_comes_back_after_the_peer_restarted(empty: Beside) -> None:
     eventually(lambda: len(empty.lines("peer_up", "slot=1")) == 2, "it is logged")
 
 
+@sampled_in_python("tests/peers/test_peer_handshake.py has the reasons.")
 @EITHER_END
 @pytest.mark.parametrize(
     ("card", "reason"),

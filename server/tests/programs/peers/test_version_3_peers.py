@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.patience import eventually, wait_until_ready
-from tests.programs.marks import starts_both
+from tests.programs.marks import releases, starts_both
 from tests.programs.released.test_recovery_with_released import old_program as old_program
 from tests.programs.servers import PYTHON, Cluster
 
@@ -36,7 +36,7 @@ def test_a_peer_that_listens_for_version_3(program: list[str], tmp_path: Path) -
     assert_only_about_slot_2(warnings_beside(program, peer, tmp_path))
 
 
-@pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54", "31feb5d3"], indirect=True)
+@pytest.mark.parametrize("old_program", releases("cab426a", "e7edcf54", "31feb5d3"), indirect=True)
 def test_a_released_peer_does_not_say(
     program: list[str], old_program: list[str], tmp_path: Path
 ) -> None:

@@ -14,13 +14,14 @@ from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.flood import CLIENT_IDS
+from tests.programs.marks import releases
 from tests.programs.servers import Cluster, Server, released_server
 from tools.builds import released
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(params=released.COMMITS)
+@pytest.fixture(params=releases(*released.COMMITS))
 def old_program(request: pytest.FixtureRequest) -> list[str]:
     return released_server(request.param)
 
@@ -52,7 +53,7 @@ def test_released_nodes_keep_the_pause_of_a_new_cluster(cluster: Cluster) -> Non
 
 
 # Nodes of later releases know that they were replaced, and stop instead.
-@pytest.mark.parametrize("old_program", ["cab426a", "e7edcf54"], indirect=True)
+@pytest.mark.parametrize("old_program", releases("cab426a", "e7edcf54"), indirect=True)
 def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     program: list[str], cluster: Cluster, old_program: list[str], tmp_path: Path
 ) -> None:
@@ -81,7 +82,7 @@ def test_a_successor_gives_way_to_released_nodes_and_can_be_rolled_back(
     assert all(node.alive for node in cluster.nodes[1:])
 
 
-@pytest.mark.parametrize("old_program", released.COMMITS[2:], indirect=True)
+@pytest.mark.parametrize("old_program", releases(*released.COMMITS[2:]), indirect=True)
 def test_a_successor_with_two_nodes_stops_a_released_node(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start()
     wait_until_ready(*cluster.nodes)

@@ -17,7 +17,7 @@ from ticketing_server.testing import START_TIMEOUT_S, start_together
 
 from tests.patience import eventually
 from tests.programs.admin_tool import PYTHON_TOOL, Tool
-from tests.programs.marks import only_python
+from tests.programs.marks import only_python, sampled_in_python
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server
 from tools.builds.released import COMMITS
 from tools.release import names as released_names
@@ -51,22 +51,15 @@ def commit(request: pytest.FixtureRequest) -> str:
     return request.param
 
 
-@pytest.fixture(params=["python", "native"])
+@pytest.fixture
 def settings(
-    request: pytest.FixtureRequest,
-    commit: str,
-    program: list[str],
-    tmp_path_factory: pytest.TempPathFactory,
+    commit: str, program: list[str], tmp_path_factory: pytest.TempPathFactory
 ) -> dict[str, Any]:
+    """The Python server gets the Python lock table, because ticketingd has the compiled one."""
     found = SETTINGS | access_settings(commit, tmp_path_factory.mktemp("access"))
     if program != PYTHON:
-        if request.param == "python":
-            pytest.skip("ticketingd has only the compiled lock table")
         del found["engine"]
-        return found
-    if request.param == "native":
-        pytest.importorskip("ticketing_engine", reason="the compiled lock table is not installed")
-    return found | {"engine": request.param}
+    return found
 
 
 def unpack(commit: str, name: str, folder: Path, directories: int) -> None:
@@ -106,6 +99,14 @@ def test_a_durable_directory_opens(
     unpack(commit, "durable", tmp_path, 1)
     with Server(program, data_dir=str(tmp_path), **settings) as server:
         expect(commit, "durable", server.url, lambda: server)
+
+
+@only_python("ticketingd has one lock table.")
+def test_it_opens_with_the_compiled_table_too(
+    commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    pytest.importorskip("ticketing_engine", reason="the compiled lock table is not installed")
+    test_a_durable_directory_opens(PYTHON, commit, settings | {"engine": "native"}, tmp_path)
 
 
 def test_the_directories_of_a_cluster_open(
@@ -190,6 +191,7 @@ def test_a_backup_is_restored(
         expect(commit, "backup", server.url, lambda: server)
 
 
+@sampled_in_python("It opens each of these files in the tests above.")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "has_snapshot"),

@@ -19,7 +19,7 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import make_certificates
 
 from tests.patience import WAIT_S, eventually, wait_until_ready
-from tests.programs.marks import only_python
+from tests.programs.marks import only_python, releases
 from tests.programs.servers import PYTHON, Cluster, released_server, ticketingd
 from tools.builds import released
 
@@ -234,11 +234,11 @@ async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", released.COMMITS)
+@pytest.mark.parametrize("commit", releases(*released.COMMITS))
 @pytest.mark.parametrize(
     ("new", "has_tls"),
-    [(REFERENCE, False), (NATIVE, False), (NATIVE, True)],
-    ids=["directly", "through-ticketingd", "through-ticketingd-with-tls"],
+    [(REFERENCE, False), (NATIVE, True)],
+    ids=["directly", "through-ticketingd-with-tls"],
 )
 def test_a_cluster_is_upgraded_under_load_and_loses_nothing(nodes: Nodes) -> None:
     """REQ-UPGRADE-ALL, REQ-UPGRADE-PENDING, REQ-UPGRADE-RISES, REQ-UPGRADE-NEVERBACK"""

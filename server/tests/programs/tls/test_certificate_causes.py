@@ -19,6 +19,7 @@ from ticketing_server.testing import free_ports
 
 from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import Tool
+from tests.programs.marks import sampled_in_python
 from tests.programs.servers import Server, node_settings, run
 from tests.programs.tls.certificate_maker import certificates_of
 
@@ -151,6 +152,7 @@ def test_a_handshake_that_ends_after_one_byte_is_logged(
         eventually(lambda: event in server.log, "the failure is logged")
 
 
+@sampled_in_python("The sample has each port and each kind of key.")
 @pytest.mark.parametrize("prefix", PREFIXES)
 @pytest.mark.parametrize("authority", ["key=p256", "key=p521", "key=rsa2048"])
 def test_a_chain_in_the_wrong_order(
@@ -195,6 +197,7 @@ def follow_advice(message: str, path: Path) -> None:
     (path.parent / "NEW.pem").replace(path)
 
 
+@sampled_in_python("Its admin command names each form with the same code.")
 @pytest.mark.parametrize("form", BINARY)
 def test_a_binary_file_is_named_and_can_be_converted(
     program: list[str], files: Files, form: str
