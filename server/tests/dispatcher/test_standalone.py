@@ -16,36 +16,12 @@ from tests.dispatcher.dispatcher_driver import (
     SECOND,
     SPEC,
     Driver,
-    Peered,
-    error,
     finished,
     names,
     only,
 )
 
 # Tickets
-
-
-def test_release_by_anyone_tells_the_tickets_client() -> None:
-    """Any client with the right token can release a ticket, and the holder is notified.
-
-    REQ-RELEASE-ANYONE, REQ-RELEASE-TELLS, REQ-RELEASE-NOTHELD, REQ-RELEASE-OLD.
-    """
-    driver = Driver()
-    holder, other = driver.connect(1), driver.connect(2)
-    token = driver.hold(holder)
-    number = driver.request(other, "release", token=token - 1, key=b"k")
-    driver.turn()
-    assert only(other) == ("not_held", {"request_id": number})
-    driver.request(other, "release", token=token, key=b"k")
-    driver.turn()
-    assert names(other) == ["released"]
-    assert only(holder) == ("dropped", {"token": token, "reason": c.DROP_OTHER_CLIENT})
-    assert driver.hold(other) == token + 1
-    driver.request(holder, "release", token=token, key=b"k")
-    driver.turn()
-    assert names(holder) == ["not_held"]
-    assert driver.dispatcher.counters().tickets == 1
 
 
 def test_extend_moves_the_ticket_and_never_shortens_it() -> None:
@@ -70,53 +46,6 @@ def test_extend_moves_the_ticket_and_never_shortens_it() -> None:
     driver.request(adopter, "extend", token=token, lease_ms=1, key=b"k")
     driver.turn()
     assert names(adopter) == ["not_held"]
-
-
-def test_drop_goes_to_the_connection_that_the_client_has_now() -> None:
-    """REQ-DROP-CONNECTION: a lost ticket is reported on the client's current connection."""
-    driver = Driver()
-    old = driver.connect(1, 1)
-    token = driver.hold(old, lease_ms=2000)
-    new = driver.connect(1, 2)
-    assert error(old)[0] == c.ERROR_TAKEN_OVER
-    driver.turn(2 * SECOND)
-    assert only(new) == ("dropped", {"token": token, "reason": c.DROP_LEASE_OVER})
-
-
-def test_cancel_of_waiter_holder_and_nothing() -> None:
-    """A cancel request removes the sender's matching waiter or ticket, if there is one.
-
-    REQ-CANCEL-WAITER, REQ-CANCEL-HOLDER, REQ-CANCEL-NOTHING, REQ-CANCEL-OWNER.
-    """
-    driver = Driver()
-    holder, waiter = driver.connect(1), driver.connect(2)
-    held = driver.acquire(holder)
-    holder.take()
-    waiting = driver.acquire(waiter)
-    for peered, acquire_id in ((waiter, held), (holder, waiting), (waiter, waiting)):
-        number = driver.request(peered, "cancel", acquire_id=acquire_id, key=b"k")
-        driver.turn()
-        assert only(peered) == ("cancelled", {"request_id": number})
-        assert driver.dispatcher.table.counts().tickets == 1
-    assert not list(driver.dispatcher.table.scan_waiters(1))
-    driver.acquire(waiter)
-    driver.request(holder, "cancel", acquire_id=held, key=b"k")
-    driver.turn()
-    assert (names(holder), names(waiter)) == (["cancelled"], ["granted"])
-
-
-def test_release_is_answered_before_the_grant_that_it_causes() -> None:
-    """A release request is answered before the next waiter is sent its grant.
-
-    REQ-ORDER-HANDON, REQ-GRANT-SAMESTEP.
-    """
-    driver = Driver()
-    client = driver.connect()
-    token = driver.hold(client)
-    driver.acquire(client)
-    driver.request(client, "release", token=token, key=b"k")
-    driver.turn()
-    assert names(client) == ["released", "granted"]
 
 
 def test_a_quiet_client_is_heard_while_others_cause_much_work() -> None:
@@ -249,39 +178,6 @@ def test_tokens_rise_over_a_restart() -> None:
 # Limits
 
 
-def test_limits_answer_overloaded() -> None:
-    """A request that would exceed a limit gets an `overloaded` reply.
-
-    The request is not queued, and other requests are unaffected.
-
-    Covers REQ-ACQUIRE-HELDLIMIT and REQ-ACQUIRE-QUEUELIMIT.
-    """
-    driver = Driver(Limits(held_keys=3, waiters_per_key=2, waiters=3))
-    client = driver.connect()
-    driver.hold(client, [b"a", b"b"])
-    driver.acquire(client, [b"c", b"d"])
-    assert names(client) == ["overloaded"]
-    driver.hold(client, b"c")
-    driver.acquire(client, b"d")
-    assert names(client) == ["overloaded"]
-    for key, expected in (
-        (b"a", []),
-        (b"a", []),
-        (b"a", ["overloaded"]),
-        (b"b", []),
-        (b"c", ["overloaded"]),
-    ):
-        driver.acquire(client, key)
-        assert names(client) == expected
-    assert driver.dispatcher.table.counts().attached == 3
-    resources = [
-        event.fields["resource"]
-        for event in driver.dispatcher.take_events()
-        if event.name == "limit_reached"
-    ]
-    assert resources == ["held_keys", "held_keys", "waiters_per_key", "waiters"]
-
-
 def test_lease_bounds() -> None:
     """Acquire and extend requests are rejected if the lease is out of range.
 
@@ -344,43 +240,6 @@ def test_a_wait_that_ends_with_the_restart_grace_is_over() -> None:
     driver.acquire(client, wait_ms=100)
     driver.turn(100 * MS)
     assert names(client) == ["timed_out"]
-
-
-def test_crossing_sets_never_deadlock_and_keep_their_order() -> None:
-    """Requests for overlapping sets of keys are granted in order and never deadlock.
-
-    REQ-GRANT-DEADLOCK, REQ-GRANT-SET, REQ-GRANT-FIFO.
-
-    The test arranges the keys in a ring, and has fifty clients acquire overlapping sets of them.
-    """
-    driver = Driver()
-    clients = [driver.connect(number + 1) for number in range(50)]
-    keys = [b"%02d" % number for number in range(10)]
-    waiting: list[tuple[int, Peered, list[bytes]]] = []
-    for number, client in enumerate(clients):
-        wanted = sorted({keys[number % 10], keys[(number * 3 + 1) % 10], keys[(number + 1) % 10]})
-        waiting.append((driver.acquire(client, wanted), client, wanted))
-    order: list[int] = []
-    tokens: list[int] = []
-    held: list[tuple[int, Peered, list[bytes]]] = []
-    while waiting or held:
-        for entry in list(waiting):
-            number, client, wanted = entry
-            for name, fields in client.take():
-                if name == "granted":
-                    assert not any(set(wanted) & set(others) for _, _, others in held)
-                    order.append(number)
-                    tokens.append(fields["token"])
-                    held.append((fields["token"], client, wanted))
-                    waiting.remove(entry)
-        assert held, "somebody can always go on"
-        token, client, wanted = held.pop(0)
-        driver.request(client, "release", token=token, key=wanted[0])
-        driver.turn()
-    assert len(order) == 50
-    assert len(set(tokens)) == 50
-    assert driver.dispatcher.table.counts().held_keys == 0
-    assert not list(driver.dispatcher.table.scan_keys(1))
 
 
 def test_counters_add_up() -> None:

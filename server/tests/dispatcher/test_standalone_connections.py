@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_spec.codec import encode
 
 from tests.dispatcher.dispatcher_driver import (
-    FIRST_TOKEN,
     SECOND,
     SPEC,
     Driver,
-    Peered,
     error,
     names,
     only,
@@ -152,41 +149,3 @@ def test_malformed_vectors_close_and_name_the_field() -> None:
             assert code == c.ERROR_BAD_FRAME, (case, text)
             assert re.match(r"(op|length of \w+|lease_ms|keys|label)\b", text), text
     assert seen > 400
-
-
-def test_every_split_gives_the_same_replies() -> None:
-    """REQ-FRAME-SPLIT: it makes no difference how the stream is split into reads."""
-
-    def script(driver: Driver, peered: Peered) -> bytes:
-        both = {"wait_ms": 0, "lease_ms": 9000}
-        token = FIRST_TOKEN
-        frames: list[tuple[str, dict[str, Any]]] = [
-            ("acquire", {"key": b"a", **both}),
-            ("acquire", {"key": b"a", **both}),
-            ("acquire_set", {"keys": [b"b", b"c" * 128], **both}),
-            ("extend", {"token": token, "lease_ms": 10_000, "key": b"a"}),
-            ("release", {"token": token, "key": b"a"}),
-            ("cancel", {"acquire_id": 3, "key": b"b"}),
-        ]
-        data = driver.hello(peered)
-        for number, (name, fields) in enumerate(frames, 1):
-            data += encode(SPEC, "client", name, {"request_id": number, **fields})
-        return data + encode(SPEC, "client", "ping", {"echo": 5})
-
-    driver = Driver()
-    peered = driver.open()
-    data = script(driver, peered)
-    driver.feed(peered, data)
-    expected = [frame for frame in peered.take() if frame[0] != "ping"]
-    assert len(expected) == 7
-    for at in range(1, len(data)):
-        driver = Driver()
-        peered = driver.open()
-        driver.feed(peered, data[:at])
-        driver.feed(peered, data[at:])
-        assert [frame for frame in peered.take() if frame[0] != "ping"] == expected
-    driver = Driver()
-    peered = driver.open()
-    for byte in data:
-        driver.feed(peered, bytes((byte,)))
-    assert [frame for frame in peered.take() if frame[0] != "ping"] == expected

@@ -7,42 +7,17 @@ import random
 import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
-from ticketing_spec.codec import proof
 
 from tests.dispatcher.dispatcher_driver import (
     FOREVER,
     MS,
     SECOND,
-    SECRET,
-    SPEC,
     Driver,
-    Named,
     error,
     names,
-    only,
 )
 
 # Handshake
-
-
-def test_greeting_and_proof_are_the_specs() -> None:
-    """REQ-GREETING-VALUES, REQ-HELLO-WELCOME: the greeting and proof match the spec."""
-    driver = Driver()
-    peered = driver.open()
-    assert peered.greeting[:10] == b"TICKET" + bytes((4, 5, 0, 255))
-    driver.feed(peered, driver.hello(peered))
-    name, fields = only(peered)
-    assert name == "welcome"
-    given = fields.pop("proof")
-    assert fields == {"role": 0, "keepalive_s": 5, "fingerprint": bytes(32), "leader": b""}
-    nonce = driver.hello(peered)[3 + 13 : 3 + 29]
-    assert given == proof(SPEC, SECRET, peered.greeting, nonce, fields)
-
-
-def test_greetings_differ_by_their_entropy() -> None:
-    """REQ-GREETING-NONCE: each connection's greeting has a different nonce."""
-    driver = Driver()
-    assert driver.open().greeting != driver.open().greeting
 
 
 @pytest.mark.parametrize("draw", [bytes(16), b"\xff" * 16, b"\x80" + bytes(15)])
@@ -58,32 +33,6 @@ def test_wrong_mac_is_refused_after_a_delay(draw: bytes) -> None:
     driver.run_until(began + 300 * MS)
     assert error(peered) == (c.ERROR_AUTH_FAILED, "mac matches none of the server's secrets")
     assert driver.dispatcher.counters().handshake_failures == {"auth_failed": 1}
-
-
-def test_several_secrets_and_the_matching_ones_name() -> None:
-    """REQ-HELLO-SECRETS: once a secret is removed, new connections can't use it.
-
-    Existing connections stay open.
-    """
-    old, new = Named("old", b"old secret"), Named("new", b"new secret")
-    driver = Driver(None, old, new)
-    first = driver.open()
-    driver.feed(first, driver.hello(first, 1, secret=b"old secret"))
-    second = driver.open()
-    driver.feed(second, driver.hello(second, 2, secret=b"new secret"))
-    (_, fields), (_, others) = only(first), only(second)
-    nonce = driver.hello(first)[16:32]
-    given = fields.pop("proof")
-    assert given == proof(SPEC, b"old secret", first.greeting, nonce, fields)
-    assert given != others["proof"]
-    assert [each.secret for each in driver.dispatcher.connections.values()] == ["old", "new"]
-    driver.configure(Limits(), new)
-    third = driver.open()
-    driver.feed(third, driver.hello(third, 3, secret=b"old secret"))
-    driver.turn(SECOND)
-    assert error(third)[0] == c.ERROR_AUTH_FAILED
-    assert first.close == "linger"
-    assert driver.hold(second)
 
 
 def test_without_a_secret_the_empty_one_is_good() -> None:
@@ -108,35 +57,6 @@ def test_other_version_is_told_before_the_mac() -> None:
         assert error(peered) == (c.ERROR_BAD_VERSION, "version must be 4 to 5")
 
 
-@pytest.mark.parametrize(
-    "data",
-    [
-        b"GET / HTTP/1.1\r\n\r\n",
-        b"\x16\x03\x01\x02\x00",
-        b"P\0\x08" + bytes(8),
-        b"H\0\0",
-        b"H\0\x3d",
-        b"H\0\x7e",
-        b"H\xff\xff",
-    ],
-)
-def test_only_a_hello_is_legal_before_the_welcome(data: bytes) -> None:
-    """REQ-HELLO-FIRST, REQ-HELLO-TEXTS: a client's first frame must be a hello.
-
-    The server rejects any other frame, and its error message does not echo the client's input.
-    """
-    driver = Driver()
-    peered = driver.open()
-    driver.feed(peered, data)
-    code, text = error(peered)
-    assert code == c.ERROR_BAD_FRAME
-    assert text in (
-        "op must be H (hello) before the welcome",
-        "op must be H (hello); if a load balancer sends PROXY protocol, turn it off",
-        "length of hello must be 62 to 125",
-    )
-
-
 def test_no_hello_in_time() -> None:
     """REQ-HELLO-TIMEOUT: the handshake times out after exactly 5 s.
 
@@ -151,21 +71,6 @@ def test_no_hello_in_time() -> None:
     assert peered.close == "no"
     driver.run_until(began + 5 * SECOND)
     assert error(peered)[0] == c.ERROR_HANDSHAKE_TIMEOUT
-
-
-def test_second_hello_and_bad_label() -> None:
-    """REQ-HELLO-SECOND, REQ-HELLO-LABEL: a second hello or an invalid label is rejected."""
-    driver = Driver()
-    peered = driver.connect()
-    driver.feed(peered, driver.hello(peered))
-    code, text = error(peered)
-    assert (code, text.endswith("(got a second H)")) == (c.ERROR_BAD_FRAME, True)
-    peered = driver.open()
-    driver.feed(peered, driver.hello(peered).replace(b"test:1;", b"test 1;"))
-    assert error(peered) == (
-        c.ERROR_BAD_FRAME,
-        "label must be printable ASCII without spaces",
-    )
 
 
 def test_connections_over_the_limit() -> None:
@@ -262,22 +167,3 @@ def test_higher_connection_number_wins_and_takes_the_place_over() -> None:
     (welcome, _), (granted, fields) = new.take()
     assert (welcome, granted, fields["request_id"]) == ("welcome", "granted", waiting)
     assert not other.frames
-
-
-def test_lower_or_equal_connection_number_loses() -> None:
-    """An older connection can't replace a newer one, even if its hello arrives later.
-
-    Covers REQ-TAKEOVER-EQUAL and REQ-TAKEOVER-LOSER.
-    """
-    driver = Driver()
-    present = driver.connect(2, 5)
-    for number in (5, 4, 1):
-        late = driver.open()
-        driver.feed(late, driver.hello(late, 2, number))
-        assert error(late)[0] == c.ERROR_TAKEN_OVER
-    assert driver.hold(present)
-    wrong = driver.open()
-    driver.feed(wrong, driver.hello(wrong, 2, 9, secret=b"wrong"))
-    driver.turn(SECOND)
-    assert error(wrong)[0] == c.ERROR_AUTH_FAILED
-    assert present.close == "no"

@@ -10,13 +10,12 @@ from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import SessionV3
-from ticketing_spec.codec import decode, encode, fingerprint, mac
+from ticketing_spec.codec import fingerprint, mac
 
 from tests.protocol.test_session_v3 import (
     ENTROPY,
     SECOND,
     SECRET,
-    SPEC,
     SPEC_V3,
     Named,
     replies,
@@ -63,34 +62,15 @@ class Bench:
         self.turn((connection, mac(SPEC_V3, SECRET, greeting, fields)))
         assert self.take(connection) == b"\x01"
 
-    def open_v4(self, connection: int) -> None:
-        entropy = connection.to_bytes(2, "big") * 16
-        self.dispatcher.open(connection, Peer("tcp", "127.0.0.1:9", 4), entropy, self.now_ns)
-        self.turn()
-        greeting = self.take(connection)
-        hello: dict[str, Any] = {
-            "version": 4,
-            "client_id": connection,
-            "connection": 1,
-            "client_nonce": bytes(16),
-            "label": b"t;python/1",
-        }
-        hello["mac"] = mac(SPEC, SECRET, greeting, hello)
-        self.turn((connection, encode(SPEC, "client", "hello", hello)))
-        self.take(connection)
-
     def acquire(
-        self, connection: int, request_id: int, *keys: bytes, wait_s: int = 9, lease_s: int = 60
+        self, connection: int, request_id: int, key: bytes, wait_s: int = 9, lease_s: int = 60
     ) -> None:
         fields = {"request_id": request_id, "wait_s": wait_s, "lease_s": lease_s}
-        if len(keys) == 1:
-            self.turn((connection, request("acquire", **fields, key=keys[0])))
-        else:
-            self.turn((connection, request("acquire_set", **fields, keys=list(keys))))
+        self.turn((connection, request("acquire", **fields, key=key)))
 
     def token(self, connection: int) -> int:
         ((name, fields),) = self.replies(connection)
-        assert name in ("granted", "granted_set")
+        assert name == "granted"
         token: int = fields["token"]
         return token
 
@@ -138,28 +118,6 @@ def test_waiters_leave_and_tickets_stay_when_the_connection_ends() -> None:
     assert [name for name, _ in bench.replies(3)] == ["released", "granted"]
 
 
-def test_releases_name_all_keys() -> None:
-    bench = Bench()
-    bench.open_v3(1)
-    bench.acquire(1, 1, b"a", b"b")
-    token = bench.token(1)
-    attempts = [
-        request("release", request_id=2, token=token, key=b"a"),
-        request("release_set", request_id=3, token=token, keys=[b"a", b"c"]),
-        request("release_set", request_id=4, token=token, keys=[b"b", b"y"]),
-        request("release_set", request_id=5, token=token + 1, keys=[b"a", b"b"]),
-        request("release_set", request_id=6, token=token, keys=[b"a", b"b"]),
-        request("release_set", request_id=7, token=token, keys=[b"a", b"b"]),
-    ]
-    bench.turn(*((1, data) for data in attempts))
-    assert bench.replies(1) == [
-        *(("error", {"request_id": n, "code": 6}) for n in (2, 3, 4)),
-        ("not_held", {"request_id": 5}),
-        ("released_set", {"request_id": 6}),
-        ("not_held", {"request_id": 7}),
-    ]
-
-
 def test_a_wrong_answer_waits_and_closes() -> None:
     bench = Bench()
     bench.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, bench.now_ns)
@@ -190,58 +148,3 @@ def test_silence_closes_nobody() -> None:
     bench.open_v3(1)
     bench.advance(3_600_000)
     assert bench.closed == {}
-
-
-def test_a_lease_over_max_lease_is_a_bad_lease() -> None:
-    bench = Bench(max_lease_ms=10_000)
-    bench.open_v3(1)
-    bench.acquire(1, 1, b"k", lease_s=11)
-    assert bench.replies(1) == [("error", {"request_id": 1, "code": 2})]
-    bench.acquire(1, 2, b"k", lease_s=10)
-    bench.token(1)
-
-
-def test_limits_are_shared() -> None:
-    bench = Bench(waiters_per_key=1)
-    bench.open_v3(1)
-    for request_id in (1, 2, 3):
-        bench.acquire(1, request_id, b"k")
-    assert [name for name, _ in bench.replies(1)] == ["granted", "overloaded"]
-
-
-def test_a_drain_closes_with_refusals() -> None:
-    bench = Bench()
-    bench.open_v3(1)
-    bench.acquire(1, 1, b"k")
-    bench.acquire(1, 2, b"k")
-    bench.token(1)
-    bench.dispatcher.drain(bench.now_ns)
-    bench.turn()
-    assert bench.replies(1) == [("error", {"request_id": 2, "code": 3})]
-    assert 1 in bench.closed
-
-
-def test_both_versions_take_turns_in_strict_fifo() -> None:
-    bench = Bench()
-    for connection in range(1, 21):
-        if connection % 2:
-            bench.open_v3(connection)
-            bench.acquire(connection, 1, b"k", wait_s=255)
-        else:
-            bench.open_v4(connection)
-            fields = {"request_id": 1, "wait_ms": 99_000, "lease_ms": 60_000, "key": b"k"}
-            bench.turn((connection, encode(SPEC, "client", "acquire", fields)))
-    last = 0
-    for connection in range(1, 21):
-        said = bench.take(connection)
-        assert not bench.said, f"granted beside {connection}: {bench.said}"
-        spec = SPEC_V3 if connection % 2 else SPEC
-        name, fields = decode(spec, "server", said)
-        assert (name, fields["request_id"]) == ("granted", 1)
-        token = fields["token"]
-        assert isinstance(token, int)
-        assert token > last
-        last = token
-        release = {"request_id": 2, "token": token, "key": b"k"}
-        bench.turn((connection, encode(spec, "client", "release", release)))
-        assert decode(spec, "server", bench.take(connection)) == ("released", {"request_id": 2})

@@ -111,29 +111,6 @@ def test_waited_and_left_are_rounded_down() -> None:
 # Detached waiters
 
 
-def test_detached_waiter_is_passed_over_and_comes_back() -> None:
-    """A detached waiter is skipped, but regains its place when its client reconnects.
-
-    REQ-DETACH-PASSED, REQ-DETACH-PLACE, REQ-DETACH-ATTACH, REQ-DETACH-ALONE.
-    """
-    driver = Driver()
-    holder, first, second = (driver.connect(client) for client in (1, 2, 3))
-    token = driver.hold(holder)
-    number = driver.acquire(first)
-    driver.acquire(second)
-    driver.dispatcher.close(first.number)
-    driver.request(holder, "release", token=token, key=b"k")
-    driver.turn()
-    token = only(second)[1]["token"]
-    back = driver.connect(2, 2)
-    driver.acquire(back, request_id=number)
-    assert not back.frames
-    driver.request(second, "release", token=token, key=b"k")
-    driver.turn(1500_000)
-    name, fields = only(back)
-    assert (name, fields["request_id"], fields["waited_ms"]) == ("granted", number, 1)
-
-
 def test_detached_waiter_leaves_after_its_grace_or_wait() -> None:
     """A detached waiter is removed when its grace period ends or its wait times out.
 

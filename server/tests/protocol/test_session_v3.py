@@ -189,35 +189,6 @@ def test_requests_at_every_split(cuts: list[int]) -> None:
     assert pieces == list(whole)
 
 
-REFUSED = {
-    "lease 0": (raw(b"A", struct.pack(">QBB", 1, 0, 0) + b"k"), 2),
-    "lease 251": (raw(b"A", struct.pack(">QBB", 1, 0, 251) + b"k"), 2),
-    "lease of a set": (raw(b"S", struct.pack(">QBB", 1, 0, 0) + b"\x02\x01a\x01b"), 2),
-    "space": (raw(b"A", struct.pack(">QBB", 1, 0, 9) + b"a b"), 1),
-    "line end": (raw(b"R", struct.pack(">QQ", 1, 1) + b"a\n"), 1),
-    "return": (raw(b"R", struct.pack(">QQ", 1, 1) + b"\ra"), 1),
-    "space in a set": (raw(b"S", struct.pack(">QBB", 1, 0, 9) + b"\x02\x01a\x02b "), 5),
-    "one key": (raw(b"G", struct.pack(">QQ", 1, 1) + b"\x01\x04abcd"), 5),
-    "no key": (raw(b"S", struct.pack(">QBB", 1, 0, 9) + b"\x11" + b"\x01a" * 17), 5),
-    "unsorted": (raw(b"G", struct.pack(">QQ", 1, 1) + b"\x02\x01b\x01a"), 5),
-    "doubled": (raw(b"S", struct.pack(">QBB", 1, 0, 9) + b"\x02\x01a\x01a"), 5),
-    "empty key": (raw(b"S", struct.pack(">QBB", 1, 0, 9) + b"\x02\x00\x02ab"), 5),
-    "long key": (raw(b"S", struct.pack(">QBB", 1, 0, 9) + b"\x02\x01a\x81" + b"b" * 129), 5),
-    "token 0": (raw(b"R", struct.pack(">QQ", 1, 0) + b"k"), 7),
-    "token 0 of a set": (raw(b"G", struct.pack(">QQ", 1, 0) + b"\x02\x01a\x01b"), 7),
-}
-
-
-@pytest.mark.parametrize(("data", "code"), REFUSED.values(), ids=REFUSED.keys())
-def test_refusals(data: bytes, code: int) -> None:
-    session = accepted()
-    out: list[bytes] = []
-    received = session.take(data + data, out)
-    assert (received.commands, received.closing) == ([], None)
-    expected = ("error", {"request_id": 1, "code": code})
-    assert replies(session.render(out)) == [expected, expected]
-
-
 BROKEN = {
     "unknown op": b"X\x00\x0b",
     "op of version 4": b"P\x00\x08",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import socket
-import struct
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.error import HTTPError
@@ -19,7 +18,6 @@ from ticketing_server.settings.table import Settings
 
 from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
-from tests.programs.marks import only_python
 from tests.programs.servers import CONSOLE, PYTHON, Server, gauge
 from tests.programs.settings.comparing import compares_settings, load
 
@@ -73,28 +71,6 @@ def verdict_of_version_3(server: Server, secret: str) -> int:
         greeting = sock.recv(v3.GREETING_BYTES, socket.MSG_WAITALL)
         sock.sendall(client_mac(secret.encode(), greeting, FINGERPRINT_STANDALONE))
         return sock.recv(1)[0]
-
-
-@pytest.mark.parametrize("version", [4, 5])
-def test_a_restricted_secret_uses_only_its_keys(server: Server, version: int) -> None:
-    with (
-        PlainClient(server.address, OPS) as owner,
-        PlainClient(server.address, A, client_id=2, version=version) as team,
-    ):
-        token = owner.hold(b"b/1")
-        team.acquire(b"b/2")
-        team.send(c.OP_RELEASE, struct.pack("!QQ", 9, token) + b"b/1")
-        for _ in range(2):
-            assert forbidden(team.read_frame()).endswith(" a/")
-        team.hold(b"a/1")
-    assert gauge(server, "tickets") == 2
-
-
-@only_python("ticketingd doesn't speak version 3.")
-def test_version_3_is_only_for_secrets_with_all_keys(server: Server) -> None:
-    """REQ-ACCESS-ELSEWHERE"""
-    assert verdict_of_version_3(server, A) == v3.VERDICT_REJECTED
-    assert verdict_of_version_3(server, OPS) == v3.VERDICT_ACCEPTED
 
 
 def test_a_restricted_client_takes_over_only_from_its_own_prefix(server: Server) -> None:

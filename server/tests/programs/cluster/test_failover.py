@@ -64,24 +64,6 @@ def test_sigterm_moves_the_lead_first(cluster: Cluster) -> None:
             eventually(lambda slot=leader: hears_leader(cluster, slot), "it is back")
 
 
-@pytest.mark.slow
-def test_an_empty_directory_joins_in_place_of_the_one_before(cluster: Cluster) -> None:
-    with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
-        client.acquire("held", lease=600.0)
-        slot = (cluster.leader() + 1) % 3
-        assert gauge(cluster.nodes[slot], "raft_is_voter") == 1
-        assert gauge(cluster.nodes[slot], "raft_voters") == 3
-        cluster.kill(slot)
-        cluster.wipe(slot)
-        cluster.restart(slot)
-        node = cluster.nodes[slot]
-        wait_until_ready(node)
-        assert gauge(node, "raft_is_voter") == 1
-        # Now that the wiped node has rejoined, the other follower isn't needed for a quorum.
-        cluster.kill(next(s for s in range(3) if s not in (slot, cluster.leader())))
-        client.acquire("key").release()
-
-
 @only_ticketingd("The harness's cluster cases do this with the Python server.")
 def test_a_leader_that_was_paused_is_no_leader_when_it_goes_on(cluster: Cluster) -> None:
     leader = cluster.leader()

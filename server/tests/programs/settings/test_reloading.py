@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, eventually
+from tests.patience import eventually
 from tests.plain_client import PlainClient
+from tests.programs.clients.test_restricted_secrets import is_let_in
 from tests.programs.servers import CONSOLE, Server, gauge, running_cluster
 
 pytestmark = pytest.mark.slow
@@ -66,21 +65,11 @@ def test_a_broken_file_changes_nothing(server: Server, path: Path) -> None:
 
 @pytest.mark.parametrize("setting", ["http_token_file", "admin_secret_file"])
 def test_tokens_and_admin_secrets_are_watched(program: list[str], setting: str, path: Path) -> None:
-    def is_refused(secret: str) -> bool:
-        page, data = ("/status", None) if "token" in setting else ("/console/drain", b"")
-        headers = {"Authorization": f"Bearer {secret}", "Origin": server.http_url}
-        try:
-            urlopen(Request(server.http_url + page, data, headers), timeout=WAIT_S).close()
-        except HTTPError as error:
-            with error:
-                return error.code == 401
-        return False
-
     with Server(program, **CONSOLE, **{setting: str(path)}) as server:
-        assert (is_refused(OLD), is_refused(NEW)) == (False, True)
+        assert [is_let_in(server, setting, secret) for secret in (OLD, NEW)] == [True, False]
         replace(path, f"{NEW}\n")
         server.logs("reloaded")
-        assert (is_refused(OLD), is_refused(NEW)) == (True, False)
+        assert [is_let_in(server, setting, secret) for secret in (OLD, NEW)] == [False, True]
 
 
 def test_nodes_authenticate_again_if_the_cluster_secret_is_replaced(

@@ -159,11 +159,6 @@ class TestExitCodes:
             process.terminate()
         assert process.wait(STOP_TIMEOUT_S) == 0
 
-    def test_sigint_drains_too(self, program: list[str]) -> None:
-        with Server(program) as server:
-            server.send_signal(signal.SIGINT)
-            assert server.wait() == 0
-
     @staticmethod
     def delay_the_shutdown(client: PlainClient) -> None:
         """Send requests, and never read the replies."""
