@@ -2,22 +2,10 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
 from urllib.error import HTTPError
 
-from ticketing_conformance.time_scale import TIME_SCALE
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import ServerProcess, ServerThread
-
-WAIT_S = 60 * TIME_SCALE
-
-
-def eventually(holds: Callable[[], object], what: str, wait_s: float = WAIT_S) -> None:
-    """Wait until the condition holds."""
-    give_up_s = time.monotonic() + wait_s
-    while not holds():
-        assert time.monotonic() < give_up_s, what
-        time.sleep(0.02)
 
 
 def readiness(server: ServerProcess | ServerThread) -> str:

@@ -12,9 +12,8 @@ from itertools import islice
 from types import TracebackType
 from typing import Self
 
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
-
-from tests.patience import WAIT_S
 
 BATCH = 5000
 SIGN_OF_LIFE = (c.REPLY_DROPPED, bytes(8) + bytes([c.DROP_LEASE_OVER]))

@@ -10,12 +10,13 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 import ticketing.sync
 from conftest import LONG
 from ticketing._cli.signals import IGNORED_BY_PYTHON
+from ticketing_conformance.polling import eventually
 from ticketing_server.driver.environment import clean_environment
 
 COMMAND = (sys.executable, "-m", "ticketing._cli")
@@ -136,7 +137,7 @@ class Screen:
     def wait_until_idle(self) -> None:
         """On Linux, wait until all of the terminal's processes have handled their signals."""
         words = ["ps", "-o", "state=", "-s", str(self._program)]
-        wait_until(lambda: set(subprocess.check_output(words).split()) == {b"S"})
+        eventually(lambda: set(subprocess.check_output(words).split()) == {b"S"})
 
     def close(self) -> None:
         """Hang up, as if the terminal window had been closed."""
@@ -174,14 +175,6 @@ def parent_of(pid: int) -> int:
 def is_group_alive(group: int) -> bool:
     """Return whether any process in the given process group is still running."""
     return any(found == group for _, _, found in processes())
-
-
-def wait_until(is_true: Callable[[], bool]) -> None:
-    """Wait until the condition is true, with a long timeout in case the machine is busy."""
-    give_up = time.monotonic() + LONG
-    while not is_true():
-        assert time.monotonic() < give_up
-        time.sleep(0.02)
 
 
 def take(url: str, key: str) -> None:

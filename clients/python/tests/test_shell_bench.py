@@ -11,8 +11,9 @@ from itertools import islice
 import pytest
 import ticketing.sync
 from conftest import assert_empty
-from shell import COMMAND, environment, finish, wait_until
+from shell import COMMAND, environment, finish
 from ticketing._cli.bench import Latencies
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 
@@ -58,7 +59,7 @@ def test_a_signal_ends_it_and_leaves_nothing(server: ServerThread) -> None:
     running = subprocess.Popen(
         command, env=environment(server.url), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     )
-    wait_until(lambda: server.counters().waiters_attached > 0)
+    eventually(lambda: server.counters().waiters_attached > 0)
     running.send_signal(signal.SIGTERM)
     printed, _ = running.communicate(timeout=60)
     assert (running.returncode, printed) == (-signal.SIGTERM, b"")
@@ -71,7 +72,7 @@ def test_it_says_why_it_waits_if_the_server_has_ended() -> None:
         running = subprocess.Popen(
             command, env=environment(server.url), stderr=subprocess.PIPE, text=True
         )
-        wait_until(lambda: server.counters().grants_immediate > 0)
+        eventually(lambda: server.counters().grants_immediate > 0)
     assert running.stderr is not None
     try:  # It also prints a line every second.
         assert any("no server could be reached" in line for line in islice(running.stderr, 30))

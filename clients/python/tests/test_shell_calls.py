@@ -14,8 +14,9 @@ import ticketing.sync
 from codec import decode, encode
 from conftest import LONG, assert_empty
 from scripted import ScriptedServer, read_frame, welcome
-from shell import COMMAND, environment, finish, running, wait_until
+from shell import COMMAND, environment, finish, running
 from ticketing import LostReason
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 
@@ -113,7 +114,7 @@ def test_ping() -> None:
 def test_a_signal_ends_the_wait(server: ServerThread, number: signal.Signals) -> None:
     with ticketing.sync.connect(server.url) as client, client.acquire("busy"):
         waiting = subprocess.Popen([*COMMAND, "acquire", "busy"], env=environment(server.url))
-        wait_until(lambda: server.counters().waiters_attached == 1)
+        eventually(lambda: server.counters().waiters_attached == 1)
         waiting.send_signal(number)
         assert waiting.wait(60) == -number
         counters = server.counters()

@@ -18,13 +18,14 @@ import ticketing.sync
 from codec import encode
 from conftest import LONG, assert_empty
 from scripted import ScriptedServer, read_frame, welcome
-from shell import COMMAND, environment, finish, wait_until
+from shell import COMMAND, environment, finish
 from ticketing._cli import check as check_module
 from ticketing._cli import connection as connection_module
 from ticketing._cli import survey
 from ticketing._cli.main import main
 from ticketing._core.urls import Endpoint
 from ticketing._wire import constants_gen as c
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import (
     ClusterProcesses,
     ServerThread,
@@ -280,7 +281,7 @@ def say_welcome_and_hang(connection: socket.socket) -> None:
 def test_a_signal_ends_it_and_leaves_nothing(server: ServerThread, silent: str) -> None:
     variables = environment(f"{server.url},{silent}")
     with subprocess.Popen([*COMMAND, "check"], env=variables) as running:
-        wait_until(lambda: server.counters().tickets > 0)
+        eventually(lambda: server.counters().tickets > 0)
         running.send_signal(signal.SIGTERM)
         assert running.wait(LONG) == -signal.SIGTERM
     assert_empty(server)
@@ -310,7 +311,7 @@ def test_a_cluster(cluster: ClusterProcesses, server: ServerThread, check: Check
 
     cluster.pause(leader)
     alone = f"ticketing://{follower}"
-    wait_until(lambda: "no known leader" in str(check(alone)[1]["problems"]))
+    eventually(lambda: "no known leader" in str(check(alone)[1]["problems"]))
     (_, problem) = check(f"{server.url},{follower}")[1]["problems"]
     assert "separate services: their fingerprints differ" in problem
 

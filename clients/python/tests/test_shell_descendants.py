@@ -14,7 +14,8 @@ from contextlib import contextmanager
 import pytest
 import ticketing.sync
 from conftest import LONG
-from shell import COMMAND, Run, environment, running, wait_until
+from shell import COMMAND, Run, environment, running
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has subreapers")
@@ -85,7 +86,7 @@ def test_all_descendants_end_before_the_key_moves_on(
 ) -> None:
     with ThreadPoolExecutor() as pool, job(server.url, "--lease", "10m", trap=trap) as started:
         next_holder = pool.submit(started.survivors_under_next_holder)
-        wait_until(lambda: server.counters().waiters_attached == 1)
+        eventually(lambda: server.counters().waiters_attached == 1)
         end(started.run)
         assert next_holder.result() == []
         assert started.run.end()[0] == code

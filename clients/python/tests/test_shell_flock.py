@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 from conftest import LONG
-from shell import CTRL_C, CTRL_Z, TICKETING, finish, is_stopped, open_bash, processes, wait_until
+from shell import CTRL_C, CTRL_Z, TICKETING, finish, is_stopped, open_bash, processes
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 needs_flock = pytest.mark.skipif(
@@ -73,10 +74,10 @@ def reactions(url: str, line: str) -> dict[str, str]:
         *_, at_start, _, pid = screen.expect("<started .*(?=>)").split()
         screen.type(CTRL_Z)
         screen.expect("(?s)Stopped.*prompt> ")
-        wait_until(lambda: is_stopped(int(pid)))
+        eventually(lambda: is_stopped(int(pid)))
         screen.type("jobs -p\n")
         script = int(screen.expect(r"\n\d+\r"))
-        wait_until(lambda: all(is_stopped(one) for one, _, group in processes() if group == script))
+        eventually(lambda: all(is_stopped(one) for one, _, group in processes() if group == script))
         screen.type("fg\n")
         after_pause = screen.expect(r"<resumed in the \w+ ")
         screen.type(CTRL_C)

@@ -8,15 +8,16 @@ import signal
 import pytest
 import ticketing.sync
 from conftest import assert_empty
-from shell import Run, is_group_alive, running, take, wait_until
+from shell import Run, is_group_alive, running, take
 from ticketing._cli.signals import send_to_group
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 
 def test_a_front_that_is_killed_before_it_hears_of_the_grant(server: ServerThread) -> None:
     with ticketing.sync.connect(server.url) as client, client.acquire("k"):
         run = Run(server.url, ["k", "--lease", "10m"], "true")
-        wait_until(lambda: server.counters().waiters_attached == 1)
+        eventually(lambda: server.counters().waiters_attached == 1)
         run.process.send_signal(signal.SIGSTOP)
     run.process.kill()
     take(server.url, "k")
@@ -28,7 +29,7 @@ def test_a_ticket_that_is_lost_after_the_command_has_ended(server: ServerThread)
     options = ("k", "--lease", "3s", "--at-least", "1h")
     with running(server.url, *options, script="echo $TICKETING_TOKEN") as run:
         token = run.read_line()
-        wait_until(lambda: not send_to_group(run.command, 0))
+        eventually(lambda: not send_to_group(run.command, 0))
         with ticketing.sync.connect(server.url) as client:
             client.adopt(f"{token}:k").release()
         assert run.end()[0] == 0
@@ -43,7 +44,7 @@ def test_a_loss_that_is_noticed_only_after_the_command_has_ended(server: ServerT
                 client.adopt(f"{run.read_line()}:k").release()
             assert run.process.stdin is not None
             print(file=run.process.stdin, flush=True)
-            wait_until(lambda: not is_group_alive(run.command))
+            eventually(lambda: not is_group_alive(run.command))
         finally:
             os.kill(keeper, signal.SIGCONT)
         assert run.end()[0] == 76

@@ -14,9 +14,10 @@ from typing import Any
 import pytest
 from conftest import LONG
 from rig import Rig, S
-from shell import COMMAND, environment, finish, running, wait_until
+from shell import COMMAND, environment, finish, running
 from ticketing._cli.holder import OPTIONS
 from ticketing._wire import constants_gen as c
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import (
     ServerProcess,
     ServerThread,
@@ -115,7 +116,7 @@ def rotating(folder: Path) -> Iterator[tuple[str, dict[str, str], Rotate]]:
         reloads = server.log.count("reloaded")
         servers_file.write_text(secrets)
         server.send_signal(signal.SIGHUP)
-        wait_until(lambda: server.log.count("reloaded") > reloads)
+        eventually(lambda: server.log.count("reloaded") > reloads)
 
     def rotate() -> None:
         for file in (ca, made.client_cert, made.client_key):
@@ -164,7 +165,7 @@ def test_tooz_survives_a_new_secret_and_deleted_tls_files(
             kept, broken = coordinator.get_lock(b"kept"), coordinator.get_lock(b"broken")
             assert (kept.acquire(), broken.acquire()) == (True, True)
             rotate()
-            wait_until(lambda: "the client keeps the TLS files" in caplog.text)
+            eventually(lambda: "the client keeps the TLS files" in caplog.text)
             assert (broken.break_(), broken.is_still_owner()) == (True, False)
             assert kept.release()
         finally:
@@ -186,7 +187,7 @@ def test_tooz_tells_the_holder_of_a_broken_lock(
         assert lock.acquire()
         coordinators = {"the holder": holder, "another": other, "not started": idle}
         assert coordinators[breaker].get_lock(b"k").break_()
-        wait_until(lambda: not lock.is_still_owner())
+        eventually(lambda: not lock.is_still_owner())
         assert not lock.release()
     finally:
         holder.stop()

@@ -16,7 +16,8 @@ from pathlib import Path
 import pytest
 import ticketing.sync
 from conftest import LONG, assert_empty
-from shell import COMMAND, Run, environment, finish, is_group_alive, running, take, wait_until
+from shell import COMMAND, Run, environment, finish, is_group_alive, running, take
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import (
     ClusterProcesses,
     ServerProcess,
@@ -135,7 +136,7 @@ def test_no_server_and_a_wrong_secret() -> None:
 def test_the_key_is_kept_for_at_least_a_time(server: ServerThread) -> None:
     began = time.monotonic()
     with running(server.url, "cron", "--at-least", "4s", script="true") as run:
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         quick = finish(server.url, "run", "cron", "--no-wait", "--", "true")
         if time.monotonic() < began + 4:
             assert quick.returncode == 75
@@ -146,9 +147,9 @@ def test_the_key_is_kept_for_at_least_a_time(server: ServerThread) -> None:
 
 def test_a_killed_run_leaves_the_rest_of_its_minimum_time_to_the_lease() -> None:
     with ServerThread() as own, running(own.url, "cron", "--at-least", "1h", script="true") as run:
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         run.process.kill()
-        wait_until(lambda: not own.call(lambda service: service.server.sockets))
+        eventually(lambda: not own.call(lambda service: service.server.sockets))
         assert own.counters().requests["extend", "extended"]
         assert finish(own.url, "run", "cron", "--no-wait", "--", "true").returncode == 75
 
@@ -157,17 +158,17 @@ def test_a_killed_run_leaves_the_rest_of_its_minimum_time_to_the_lease() -> None
 def test_a_signal_ends_the_wait(server: ServerThread, number: signal.Signals) -> None:
     with ticketing.sync.connect(server.url) as client, client.acquire("busy"):
         run = Run(server.url, ["busy", "--quiet"], "true")
-        wait_until(lambda: server.counters().waiters_attached == 1)
+        eventually(lambda: server.counters().waiters_attached == 1)
         run.process.send_signal(number)
         assert run.end() == (-number, "")
-        wait_until(lambda: server.counters().waiters_attached == 0)
+        eventually(lambda: server.counters().waiters_attached == 0)
 
 
 @pytest.mark.slow
 def test_a_run_that_is_stopped_while_it_waits_gives_up_its_turn(server: ServerThread) -> None:
     with ticketing.sync.connect(server.url) as client, client.acquire("busy"):
         run = Run(server.url, ["busy", "--lease", "10m"], "echo started")
-        wait_until(lambda: server.counters().waiters_attached == 1)
+        eventually(lambda: server.counters().waiters_attached == 1)
         run.process.send_signal(signal.SIGSTOP)
     take(server.url, "busy")
     run.process.send_signal(signal.SIGCONT)
@@ -244,7 +245,7 @@ def test_kill_9_of_the_keeper(server: ServerThread) -> None:
         code, errors = run.end()
         assert code == 76
         assert "was killed" in errors
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
     take(server.url, "k")
 
 
@@ -255,7 +256,7 @@ def test_kill_9_of_both_processes_at_once(server: ServerThread) -> None:
         os.kill(run.process.pid, signal.SIGSTOP)  # It must not notice the keeper's end.
         os.kill(keeper, signal.SIGKILL)
         run.process.kill()
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
     take(server.url, "k")
 
 
@@ -310,7 +311,7 @@ def test_a_blocked_stderr_does_not_keep_the_command_alive(server: ServerThread) 
     script = "echo $TICKETING_TOKEN; exec yes >&2"  # It fills the pipe, which nobody reads.
     with running(server.url, "k", "--lease", "3s", script=script) as run:
         release_by_force(server.url, run, "k")
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         assert run.end()[0] == 76
 
 

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 import pytest
 import ticketing.sync
 from conftest import LONG, UNIT, assert_empty
-from shell import Run, finish, is_group_alive, running, wait_until
+from shell import Run, finish, is_group_alive, running
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
 
 DEAF = 'trap "echo asked" TERM; echo ready; while :; do sleep 0.05; done'
@@ -46,7 +47,7 @@ def test_a_hung_job_that_ignores_sigterm_keeps_its_key_until_it_is_killed(
     options = ("k", "--at-most", str(UNIT), "--kill-after", str(UNIT))
     with running(own.url, *options, script=DEAF) as run:
         assert (run.read_line(), run.read_line()) == ("ready", "asked")
-        wait_until(lambda: own.counters().tickets == 0)
+        eventually(lambda: own.counters().tickets == 0)
         assert not is_group_alive(run.command)
         assert run.end()[0] == 124
 
@@ -55,7 +56,7 @@ def test_a_hung_job_that_ignores_sigterm_keeps_its_key_until_it_is_killed(
 def test_the_wait_for_the_key_is_no_part_of_the_longest_time(own: ServerThread) -> None:
     with ticketing.sync.connect(own.url) as client, client.acquire("k"):
         run = Run(own.url, ["k", "--at-most", str(2 * UNIT), "--quiet"], "sleep 0.1")
-        wait_until(lambda: own.counters().waiters_attached == 1)
+        eventually(lambda: own.counters().waiters_attached == 1)
         time.sleep(2 * UNIT)
     assert run.end() == (0, "")
 
@@ -75,7 +76,7 @@ def test_a_run_that_is_ended_during_its_hold_releases_when_the_hold_is_over(
 ) -> None:
     began = time.monotonic()
     with running(own.url, "k", "--lease", "1h", "--at-least", str(3 * UNIT), script="true") as run:
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         run.process.send_signal(number)
         assert_empty(own)
         assert time.monotonic() > began + 3 * UNIT
@@ -86,11 +87,11 @@ def test_the_rest_of_a_hold_keeps_no_pipe_open(own: ServerThread) -> None:
     options = ("k", "--lease", "1h", "--at-least", "30m")
     with running(own.url, *options, script="echo $TICKETING_TOKEN") as run:
         token = run.read_line()
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         run.process.kill()
         assert run.end() == (-signal.SIGKILL, "")
         assert finish(own.url, "release", f"{token}:k").returncode == 0
-        wait_until(lambda: not own.call(lambda service: service.server.sockets))
+        eventually(lambda: not own.call(lambda service: service.server.sockets))
 
 
 def test_a_hold_that_is_too_long_for_a_lease_is_not_released() -> None:
@@ -98,7 +99,7 @@ def test_a_hold_that_is_too_long_for_a_lease_is_not_released() -> None:
         ServerThread(max_lease="10m") as own,
         running(own.url, "k", "--lease", "10m", "--at-least", "1h", script="true") as run,
     ):
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         run.process.kill()
         assert "lease" in run.end()[1]
         assert own.counters().tickets == 1
@@ -110,7 +111,7 @@ def test_a_job_that_is_ended_by_an_outage_keeps_its_minimum_hold() -> None:
     options = ("k", "--lease", "8s", "--at-least", "1h")
     with ServerProcess() as server, running(server.url, *options, script="sleep 600") as run:
         server.send_signal(signal.SIGSTOP)
-        wait_until(lambda: not is_group_alive(run.command))
+        eventually(lambda: not is_group_alive(run.command))
         server.send_signal(signal.SIGCONT)
         with ticketing.sync.connect(server.url) as client:
             time.sleep(0.5)

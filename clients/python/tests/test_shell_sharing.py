@@ -10,12 +10,13 @@ import pytest
 import ticketing.sync
 from codec import decode, encode
 from scripted import ScriptedServer, read_frame, welcome
-from shell import Run, finish, running, wait_until
+from shell import Run, finish, running
 from ticketing import ConnectionFailedError, HeldError, Inspection, WaitTimeoutError
 from ticketing._cli.waiting import _holders
 from ticketing._contention.conflicts import find_conflict
 from ticketing._inspection import inspection_of
 from ticketing.errors import caused_by
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 CRON = ("-n", "-q", "-E", "0", "--", "echo", "ran")
@@ -62,7 +63,7 @@ def test_inspect(server: ServerThread) -> None:
 def test_a_run_says_who_it_waits_for(server: ServerThread) -> None:
     with ticketing.sync.connect(server.url, name="web 1") as client, client.acquire("b"):
         quiet = Run(server.url, ["b", "-q"], "true")
-        wait_until(lambda: server.counters().waiters_attached == 1)
+        eventually(lambda: server.counters().waiters_attached == 1)
         run = Run(server.url, ["a", "b"], "true")
         assert run.process.stderr is not None
         said = run.process.stderr.readline()

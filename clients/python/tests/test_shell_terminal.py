@@ -20,8 +20,8 @@ from shell import (
     is_stopped,
     open_bash,
     parent_of,
-    wait_until,
 )
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 pytestmark = pytest.mark.skipif(shutil.which("bash") is None, reason="there is no bash")
@@ -114,7 +114,7 @@ def test_a_prompt_below_a_wrapper_is_answered(screen: Screen, wrapper: str, rest
     screen.wait_until_idle()  # A resumed runuser resumes its child, which would undo the Ctrl-Z.
     screen.type(CTRL_Z)
     screen.expect("(?s)Stopped.*prompt> ")
-    wait_until(lambda: is_stopped(job))  # Until then, its `read` may take a key from the shell.
+    eventually(lambda: is_stopped(job))  # Until then, its `read` may take a key from the shell.
     screen.type("fg\n")
     screen.expect("ticketing[^\n]*\n")
     screen.type("two\n")
@@ -145,7 +145,7 @@ def test_ctrl_c_at_a_prompt_ends_the_script_and_a_daemon(
     group = started(screen)
     screen.type(CTRL_C)
     assert "went on" not in screen.expect("(?s).*prompt> ")
-    wait_until(lambda: not is_group_alive(group))
+    eventually(lambda: not is_group_alive(group))
 
 
 @only_linux
@@ -199,7 +199,7 @@ def test_ctrl_c_ends_parallel_jobs(screen: Screen, tmp_path: Path, start: str) -
     screen.type(f"{start.format(tmp_path / 'keys')} -P 2 -I @ {job}\n")
     groups = [started(screen), started(screen)]
     screen.type(CTRL_C)
-    wait_until(lambda: not any(map(is_group_alive, groups)))
+    eventually(lambda: not any(map(is_group_alive, groups)))
 
 
 @only_linux
@@ -227,7 +227,7 @@ def test_a_job_that_stops_its_whole_group_is_suspended(screen: Screen) -> None:
 def test_a_job_that_is_stopped_from_outside_is_resumed_from_outside(screen: Screen) -> None:
     screen.type(f"{RUN} sh -c 'echo up $$; kill -STOP $$'; echo code $?\n")
     job = started(screen)
-    wait_until(lambda: is_stopped(job))
+    eventually(lambda: is_stopped(job))
     os.kill(job, signal.SIGCONT)
     screen.expect("code 0")
 
@@ -241,7 +241,7 @@ def test_the_script_has_the_terminal_after_kill_9(
     screen.type(f"sh {tmp_path}/script\n")
     script, keeper = started(screen), started(screen)
     os.kill(keeper if victim == "keeper" else parent_of(keeper), signal.SIGKILL)
-    wait_until(lambda: screen.foreground == script)
+    eventually(lambda: screen.foreground == script)
 
 
 def test_kill_ends_a_job_that_is_suspended_at_a_prompt(screen: Screen) -> None:
@@ -249,7 +249,7 @@ def test_kill_ends_a_job_that_is_suspended_at_a_prompt(screen: Screen) -> None:
     front = started(screen)
     screen.expect("Stopped")
     screen.type("kill %1\n")
-    wait_until(lambda: not is_group_alive(front))
+    eventually(lambda: not is_group_alive(front))
 
 
 def test_a_caller_that_goes_on_reading_keeps_the_terminal(screen: Screen, tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ import ticketing.sync
 from conftest import LONG, assert_empty
 from ticketing import LostReason
 from ticketing.events import Event
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
 
 
@@ -233,10 +234,7 @@ def test_a_hook_that_is_too_slow_loses_events(
     with ticketing.sync.connect(server.url, on_event=lambda _: go_on.wait(LONG)) as client:
         for _ in range(5):
             client.acquire("k").release()
-        give_up = time.monotonic() + LONG
-        while "too slow: 3 events are queued" not in caplog.text:
-            assert time.monotonic() < give_up
-            time.sleep(0.005)
+        eventually(lambda: "too slow: 3 events are queued" in caplog.text)
     go_on.set()
 
 
@@ -280,10 +278,7 @@ def test_clients_leave_nothing_behind(server: ServerThread) -> None:
     for _ in range(20):
         use()
     assert threading.active_count() == threads
-    give_up = time.monotonic() + LONG
-    while len(os.listdir("/proc/self/fd")) > descriptors:
-        assert time.monotonic() < give_up
-        time.sleep(0.01)
+    eventually(lambda: len(os.listdir("/proc/self/fd")) <= descriptors)
     assert_empty(server)
 
 
@@ -328,8 +323,5 @@ def test_dropped_clients_end_by_themselves(
     del client
     gc.collect()
     assert_empty(server)
-    give_up = time.monotonic() + LONG
-    while threading.active_count() > threads:
-        assert time.monotonic() < give_up
-        time.sleep(0.01)
+    eventually(lambda: threading.active_count() <= threads)
     assert "dropped without close" in caplog.text

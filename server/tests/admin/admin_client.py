@@ -9,12 +9,11 @@ from typing import Any
 import grpc
 import grpc.aio
 from google.protobuf.message_factory import GetMessageClass
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.logger import Logger
 from ticketing_server.serve import Service
 from ticketing_server.settings.load import gather, load
-
-from tests.patience import WAIT_S
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Admin"]
 

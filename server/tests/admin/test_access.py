@@ -19,6 +19,7 @@ import grpc.aio
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
+from ticketing_conformance.polling import WAIT_S, eventually_async
 from ticketing_server import reloading
 from ticketing_server.settings.load import ADMIN_SECRET_ENV
 from ticketing_server.settings.tls import TlsError
@@ -26,7 +27,6 @@ from ticketing_server.testing import Certificates, make_certificates
 from ticketing_server.web.metrics import ServerState
 
 from tests.admin.admin_client import SERVICE, Caller, Serving, calling, serving
-from tests.patience import WAIT_S
 
 SECRET = "a-secret-of-administration"
 Body = Callable[[Serving], Coroutine[Any, Any, None]]
@@ -159,9 +159,7 @@ def test_a_reload_takes_new_secrets_and_certificates(
         if by_signal:
             server.service.reload()
         else:
-            async with asyncio.timeout(WAIT_S):
-                while "".join(server.lines).count("reloaded what=admin") < 2:
-                    await asyncio.sleep(0.05)
+            await eventually_async(lambda: "".join(server.lines).count("reloaded what=admin") >= 2)
         async with calling(server.target(), "another-secret-of-it", new_credentials) as caller:
             await caller.call("Status")
         async with calling(server.target(), SECRET, new_credentials) as caller:

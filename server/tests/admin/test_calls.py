@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 import ticketing
 import uvloop
+from ticketing_conformance.polling import WAIT_S, eventually_async
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.table_choice import choose_table
 from ticketing_server.serve import BindError
 from ticketing_server.settings.table import Settings
 
 from tests.admin.admin_client import Caller, Serving, calling, serving
-from tests.patience import WAIT_S
 
 LOOPS: dict[str, Callable[[Coroutine[Any, Any, None]], None]] = {
     "asyncio": asyncio.run,
@@ -49,9 +49,8 @@ def client(server: Serving, name: str) -> Any:
 
 
 async def until_waiting(server: Serving, count: int) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while server.service.server.dispatcher.counters().waiters_attached < count:
-            await asyncio.sleep(0.01)
+    dispatcher = server.service.server.dispatcher
+    await eventually_async(lambda: dispatcher.counters().waiters_attached >= count)
 
 
 @pytest.mark.parametrize("loop", sorted(LOOPS))

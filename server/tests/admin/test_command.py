@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin.cli.errors import USAGE
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.cluster import snapshot_file
@@ -19,7 +20,6 @@ from ticketing_server.settings.secrets import Secret
 from ticketing_server.testing import ServerThread
 from ticketing_server.web.site import Request
 
-from tests.patience import WAIT_S
 from tests.programs.admin_tool import PYTHON_TOOL, at
 
 

@@ -10,6 +10,7 @@ from functools import partial
 
 import pytest
 import uvloop
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.dispatcher.crowd import Crowd
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.protocol import constants_gen as c
@@ -18,7 +19,6 @@ from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.table import Settings
 from ticketing_server.testing import ServerThread
 
-from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 
 

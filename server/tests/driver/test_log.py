@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver.event_log import log_dispatcher_event
 from ticketing_server.driver.logger import (
     BURST_LINES,
@@ -22,8 +23,6 @@ from ticketing_server.driver.logger import (
     unescape,
 )
 from ticketing_server.table.reports import Event
-
-from tests.patience import WAIT_S
 
 WHEN = datetime(2030, 1, 2, 3, 4, 5, 678_000, tzinfo=UTC)
 

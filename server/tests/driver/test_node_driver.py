@@ -11,6 +11,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.driver import node_driver as cluster_driver
@@ -26,7 +27,7 @@ from ticketing_server.table.interface import Table
 from ticketing_server.testing import ServerThread
 from ticketing_server.web.health import health
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import back_up
 from tests.programs.cluster.test_snapshot_transfers import SPOILS, stored_snapshot

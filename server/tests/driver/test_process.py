@@ -10,10 +10,9 @@ import sys
 
 import pytest
 import uvloop
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver import process as service
 from ticketing_server.protocol.limits import Limits
-
-from tests.patience import WAIT_S
 
 
 class TestFileLimit:

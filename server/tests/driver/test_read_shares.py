@@ -6,13 +6,12 @@ import asyncio
 from itertools import pairwise
 from struct import pack
 
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, client_mac
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.table import Settings
-
-from tests.patience import WAIT_S
 
 LOCAL = (Address("127.0.0.1", 0),)
 REQUESTS = 4_000

@@ -10,12 +10,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.cluster.serving import Serving
 from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.driver.guard import guard
 from ticketing_server.testing import ServerThread
 
-from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
 
 CALLED_BY: dict[str, Callable[[socket.socket], object]] = {

@@ -5,12 +5,12 @@ from __future__ import annotations
 import select
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.settings.table import Settings
 from ticketing_spec.codec import encode
 
 from tests.driver.test_listener import LOCAL, RUNNERS, SPEC, Serving, connect
-from tests.patience import WAIT_S
 
 PING = encode(SPEC, "client", "ping", {"echo": 1})
 

@@ -6,11 +6,11 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings import hints
@@ -41,10 +41,7 @@ def hint_of(line: str, folder: Path) -> str:
 
 
 def banner_of(server: ServerProcess) -> dict[str, str]:
-    give_up_s = time.monotonic() + TIMEOUT_S
-    while "  console " not in server.log:
-        assert time.monotonic() < give_up_s, server.log
-        time.sleep(0.02)
+    eventually(lambda: "  console " in server.log, lambda: server.log, TIMEOUT_S)
     return dict(re.findall(r"^  (\S.{9}) (.*)$", server.log, re.MULTILINE))
 
 

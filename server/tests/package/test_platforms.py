@@ -6,8 +6,7 @@ import subprocess
 import sys
 
 import pytest
-
-from tests.patience import WAIT_S
+from ticketing_conformance.polling import WAIT_S
 
 # The standard library must be imported first, because it looks at the platform too.
 _AS_ON_WINDOWS = """

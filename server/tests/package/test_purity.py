@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 import ticketing_server
-
-from tests.patience import WAIT_S
+from ticketing_conformance.polling import WAIT_S
 
 SOURCE = Path(ticketing_server.__file__).parent
 PURE = ("protocol", "table", "dispatcher", "raft", "storage", "peers", "cluster")

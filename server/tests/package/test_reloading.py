@@ -8,11 +8,11 @@ import re
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server import reloading
 from ticketing_server.settings.secrets import read_secret_file
 from ticketing_server.testing import ServerThread, make_certificates
 
-from tests.patience import eventually
 from tests.programs.clients.test_restricted_secrets import OPS, is_let_in, write
 from tests.programs.servers import node_settings
 from tests.programs.settings.test_reloading import NEW, OLD, replace

@@ -13,6 +13,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.driver.logger import BURST_LINES
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.serve import BindError
@@ -23,7 +24,6 @@ from ticketing_server.testing import (
     make_certificates,
 )
 
-from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 
 SECRET = "0123456789abcdef0123456789abcdef"

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually_async
 from ticketing_server.driver.peers import connection, names, transport
 from ticketing_server.driver.peers.host import PeerKeys, PeerSettings
 from ticketing_server.driver.peers.transport import Peers
@@ -29,8 +30,6 @@ from ticketing_server.raft.messages import (
     Snapshot,
 )
 from ticketing_server.settings.addresses import Address
-
-from tests.patience import WAIT_S
 
 CLUSTER = b"c" * 16
 SECRET = b"the cluster secret"
@@ -65,12 +64,6 @@ class Node:
     peer_up = peer_down = receiving = lambda self, _: None
 
 
-async def until(is_so: Callable[[], bool]) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not is_so():
-            await asyncio.sleep(0.005)
-
-
 @asynccontextmanager
 async def nodes(count: int = 2, **tls: ssl.SSLContext) -> AsyncIterator[list[Node]]:
     async with AsyncExitStack() as stack:
@@ -99,14 +92,14 @@ def heartbeat(sender: Node, to: Node, term: int) -> Heartbeat:
 def test_messages_of_a_channel_keep_their_order_and_large_ones_arrive() -> None:
     async def test() -> None:
         async with nodes() as (one, two):
-            await until(lambda: bool(one.peers.up() and two.peers.up()))
+            await eventually_async(lambda: bool(one.peers.up() and two.peers.up()))
             appends = [
                 Append(10, 11, 1, at, 1, (Entry(at + 1, 1, 0, at, bytes(300_000)),), 0, 0)
                 for at in range(20)
             ]
             for append in appends:
                 one.peers.send(append)
-            await until(lambda: len(two.messages) == 20)
+            await eventually_async(lambda: len(two.messages) == 20)
             assert two.messages == appends
 
     run(test)
@@ -115,19 +108,19 @@ def test_messages_of_a_channel_keep_their_order_and_large_ones_arrive() -> None:
 def test_a_file_comes_with_its_message_while_others_go_on() -> None:
     async def test() -> None:
         async with nodes() as (one, two):
-            await until(lambda: bool(one.peers.up() and two.peers.up()))
+            await eventually_async(lambda: bool(one.peers.up() and two.peers.up()))
             snapshot = Snapshot(5, 4, 3, Configuration(CLUSTER, ((0, 10), (1, 11)), 2))
             message = InstallSnapshot(11, 10, 6, snapshot, 1)
             file = bytes(range(256)) * 40_000
             two.peers.send_snapshot(message, file)
             two.peers.send_snapshot(message, file)
             two.peers.send(heartbeat(two, one, 6))
-            await until(lambda: bool(one.messages))
-            await until(lambda: bool(one.files))
+            await eventually_async(lambda: bool(one.messages))
+            await eventually_async(lambda: bool(one.files))
             assert one.files == [(message, file)]
             empty = InstallSnapshot(11, 10, 7, snapshot, 1)
             two.peers.send_snapshot(empty, b"1")
-            await until(lambda: len(one.files) == 2)
+            await eventually_async(lambda: len(one.files) == 2)
 
     run(test)
 
@@ -149,7 +142,7 @@ def test_tls_is_not_blamed_for_other_errors(
 
     async def test() -> None:
         async with nodes(1, dial_tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as (one,):
-            await until(lambda: bool(one.events))
+            await eventually_async(lambda: bool(one.events))
             assert str(error.strerror) in one.events[0]
 
     run(test)
@@ -202,7 +195,7 @@ def test_only_the_first_look_up_is_awaited_and_not_for_ever(
         name = names.PeerName(Address("b.example", 1), lambda _: None)
         before_s = asyncio.get_running_loop().time()
         first = asyncio.ensure_future(name.addresses())
-        await until(asked.is_set)
+        await eventually_async(asked.is_set)
         assert name.is_awaited(before_s + names.AWAITED_S - 0.001)
         assert not name.is_awaited(asyncio.get_running_loop().time() + names.AWAITED_S)
         answers.set()

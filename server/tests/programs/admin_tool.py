@@ -12,12 +12,13 @@ from io import StringIO
 from pathlib import Path
 from typing import Any
 
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.command import main
 from ticketing_server.admin.cli.errors import DONE
 from ticketing_server.settings import hints
 from ticketing_server.testing import ServerProcess
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.servers import Cluster, status, ticketingd
 
 

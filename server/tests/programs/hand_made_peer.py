@@ -11,6 +11,7 @@ from contextlib import ExitStack, closing, suppress
 from itertools import count
 from pathlib import Path
 
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import BULK, CONTROL, NONCE_BYTES, Handshake, Hello
 from ticketing_server.peers.messages import CardExtras
@@ -18,7 +19,6 @@ from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
 from ticketing_server.testing import free_ports
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.servers import CLUSTER_SECRET, Server
 
 CARD = Hello(

@@ -10,9 +10,9 @@ from functools import partial
 from itertools import combinations
 from pathlib import Path
 
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.peers import frames
 
-from tests.patience import WAIT_S
 from tests.programs.servers import Cluster, Server
 
 Carry = Callable[[int, int, frames.Frame], Iterable[tuple[float, frames.Frame]]]

@@ -9,8 +9,7 @@ from contextlib import AsyncExitStack, contextmanager
 from typing import Any
 
 import ticketing
-
-from tests.patience import WAIT_S
+from ticketing_conformance.polling import WAIT_S
 
 _PART = 500
 """The number of requests to send per batch."""

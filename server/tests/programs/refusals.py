@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 
-from tests.patience import eventually
 from tests.programs.servers import Server
 
 THREADS = "clone,clone3,?fork,?vfork"

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from ticketing_conformance.polling import eventually
 from ticketing_server.cluster.redirects import STUCK_RETURNS
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import Certificates, make_certificates
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.flood import CLIENT_IDS
 from tests.programs.servers import CONSOLE, Cluster, Server, gauge

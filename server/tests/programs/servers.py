@@ -15,11 +15,12 @@ from tempfile import TemporaryDirectory
 from typing import Any, Self
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
 from ticketing_server.testing import ClusterProcesses, ServerBroken, ServerProcess, free_ports
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.marks import PYTHON_NAME, TICKETINGD_NAME
 from tools.builds import released, ticketingd_build
 

@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings import memory, memory_caps
 from ticketing_server.settings.load import SettingsError, gather, load
@@ -13,8 +14,6 @@ from ticketing_server.settings.memory_caps import Cap
 from ticketing_server.settings.table import Settings
 from ticketing_server.settings.values import GIB, MIB, parse_size
 from ticketing_server.testing import ServerProcess
-
-from tests.patience import WAIT_S
 
 
 def settings_of(**flags: str) -> Settings:

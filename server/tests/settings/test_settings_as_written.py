@@ -6,12 +6,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.admin.cli.parsing import SLOT
 from ticketing_server.settings.load import gather
 from ticketing_server.settings.table import SETTINGS
 
-from tests.patience import WAIT_S
 from tests.settings.test_settings import GOOD_SECRET, corrected, refusal_of, settings_of
 
 

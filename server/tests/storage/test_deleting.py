@@ -10,11 +10,10 @@ from threading import Event, current_thread, main_thread
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.space import Space
 from ticketing_server.storage.store import MIB
-
-from tests.patience import WAIT_S
 
 
 @pytest.fixture

@@ -15,13 +15,13 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.store import Store
 from ticketing_server.storage.wal import read_log
 
-from tests.patience import WAIT_S
 from tests.storage import killed_writer
 from tests.storage.history import SMALL, entropy
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from queue import SimpleQueue
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.driver.disk import real_directory
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.writer import Events, Writer
@@ -18,7 +19,6 @@ from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 
-from tests.patience import WAIT_S
 from tests.storage.faulty_directory import FaultyDirectory
 from tests.storage.history import CLUSTER, FOUNDING, SMALL, entropy
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import signal
 import time
 
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.server_suite.conftest import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
-from ticketing_conformance.server_suite.raw import RECEIVE_S
 from ticketing_conformance.server_suite.servers import StartedServer
 
 OLD, NEW = b"the-old-secret-of-all", b"the-new-secret-of-all"
@@ -29,10 +29,7 @@ def reload(connect: Connect, server: StartedServer, text: str, then: bytes, answ
     """
     (server.folder / "secrets").write_text(text)
     server.signal(signal.SIGHUP)
-    deadline = time.monotonic() + RECEIVE_S
-    while accepts(connect, server, then) != answer:
-        assert time.monotonic() < deadline, server.log()
-        time.sleep(0.1)
+    eventually(lambda: accepts(connect, server, then) == answer, server.log, every_s=0.1)
 
 
 @requirement("REQ-HELLO-SECRETS")

@@ -15,6 +15,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED, AdminError
 from ticketing_server.admin.cli.over_grpc import OverGrpc
 from ticketing_server.admin.cli.target import Target
@@ -22,7 +23,6 @@ from ticketing_server.admin.cli.transport import read_pems
 from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import Certificates, make_certificates
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import ADMIN, Server, run

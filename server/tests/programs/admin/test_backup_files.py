@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, NO_ANSWER, USAGE
 
-from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP
 from tests.programs.admin.test_transports import STATE, STATUS, response, scripted
 from tests.programs.admin_tool import Tool

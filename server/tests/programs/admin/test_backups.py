@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import DIRECTORY, USAGE
 from ticketing_server.cluster import snapshot_file
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
 from tests.programs.refusals import strace
 from tests.programs.servers import Server, ticketingd

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import DONE, REFUSED
 from ticketing_server.cluster import snapshot_file
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.admin_tool import Tool, at, give_lead
 from tests.programs.servers import ADMIN, Cluster, status
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import calls
 from ticketing_server.admin.cli.errors import REFUSED
@@ -20,7 +21,6 @@ from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX, SET_KEYS_MAX,
 from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import Certificates
 
-from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 from tests.programs.admin import test_online
 from tests.programs.admin_tool import PYTHON_TOOL, at

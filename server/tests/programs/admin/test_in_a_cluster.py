@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import REFUSED, USAGE
 from ticketing_server.cluster import snapshot_file
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at, give_lead
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, status, ticketingd

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 
-from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP, State, check, files, state_of, unpack
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
 from tests.programs.marks import compares_tools, sampled_in_python

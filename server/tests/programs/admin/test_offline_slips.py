@@ -11,9 +11,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE
 
-from tests.patience import WAIT_S
 from tests.programs.admin.stored import BACKUP, files, state_of, unpack
 from tests.programs.admin_tool import Tool
 from tests.programs.refusals import strace

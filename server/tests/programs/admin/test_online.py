@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin.cli.errors import DISK, DONE, NO_ANSWER, REFUSED, USAGE
 from ticketing_server.admin.cli.target import SECRET_FILE_ENV
 from ticketing_server.settings.load import ADMIN_ADDRESS_ENV, ADMIN_SECRET_ENV
@@ -20,7 +21,7 @@ from ticketing_server.testing import Certificates, make_certificates
 from ticketing_spec import load_spec
 from ticketing_spec.codec import fingerprint
 
-from tests.patience import WAIT_S, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
 from tests.programs.servers import ADMIN, Server
 

@@ -6,7 +6,9 @@ import json
 import re
 from pathlib import Path
 
-from tests.patience import eventually, wait_until_ready
+from ticketing_conformance.polling import eventually
+
+from tests.patience import wait_until_ready
 from tests.programs.admin_tool import Tool, at, back_up
 from tests.programs.servers import CONSOLE, Server, gauge, status
 

@@ -7,11 +7,12 @@ from collections.abc import Iterator
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import REFUSED
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
 from tests.programs.servers import ADMIN, Server, gauge, running_cluster
 

@@ -14,6 +14,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.protocol.formats_gen import REPLACED_MAX
@@ -21,7 +22,6 @@ from ticketing_server.raft.succession import Succession
 from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.replaced import write_replaced
 
-from tests.patience import eventually
 from tests.programs.admin.stored import BACKUP, FIXTURES, NODE_SECRET, files, state_of, unpack
 from tests.programs.admin.test_transports import STATUS, response, scripted
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool, at

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import eventually
 from ticketing_server.admin.cli.errors import REFUSED
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import Tool
 from tests.programs.console.test_actions import SECRET, post

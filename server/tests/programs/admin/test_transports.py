@@ -9,11 +9,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import calls
 from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED
 
-from tests.patience import WAIT_S
 from tests.programs.admin_tool import Tool
 from tests.programs.marks import only_python
 from tests.programs.servers import Server

@@ -10,11 +10,11 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.wire import KEEP_ALIVE
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
 from tests.programs.marks import only_python, sampled_in_python
 from tests.programs.servers import Server

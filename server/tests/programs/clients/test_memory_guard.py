@@ -8,10 +8,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import make_certificates
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.servers import PYTHON, Server
 

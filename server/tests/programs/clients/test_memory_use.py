@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S
 from tests.programs.flood import (
     PlainClient,
     acquire,
@@ -147,10 +147,7 @@ def test_clients_that_never_read_are_closed(start: Start, connect: Connect) -> N
     for client in deaf:
         with suppress(ConnectionError):
             client.socket.sendall(frame(c.OP_INSPECT, 1, b"k") * 5000)
-    give_up_s = time.monotonic() + WAIT_S
-    while gauge(server, 'connections_closed_total{reason="slow_reader"}') < 90:
-        assert time.monotonic() < give_up_s
-        time.sleep(0.05)
+    eventually(lambda: gauge(server, 'connections_closed_total{reason="slow_reader"}') >= 90)
     assert holder.execute([acquire(20, b"another key")]) == b"A"
     assert gauge(server, "tickets") == 17
     assert f"limit_reached resource=buffered_bytes limit={4 * MIB}" in server.log

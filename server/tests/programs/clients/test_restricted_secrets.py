@@ -10,13 +10,13 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, client_mac
 from ticketing_server.settings.load import SettingsError, gather
 from ticketing_server.settings.table import Settings
 
-from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
 from tests.programs.servers import CONSOLE, PYTHON, Server, gauge
 from tests.programs.settings.comparing import compares_settings, load

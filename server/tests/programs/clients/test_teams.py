@@ -10,9 +10,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import PYTHON, Server, running_cluster

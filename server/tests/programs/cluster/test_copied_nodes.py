@@ -8,10 +8,11 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import free_ports
 
-from tests.patience import eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.durable_servers import answer
 from tests.programs.linked_cluster import LinkedCluster
 from tests.programs.servers import Cluster, Server

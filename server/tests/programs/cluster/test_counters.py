@@ -8,9 +8,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import durable, outrun_the_trailing_log
 from tests.programs.flood import HOUR_MS, flooder

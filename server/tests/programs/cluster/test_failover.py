@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.storage import store
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import Cluster, gauge, running_cluster
 

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import free_ports
 
-from tests.patience import WAIT_S, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import Tool
 from tests.programs.servers import Cluster, Server, node_settings

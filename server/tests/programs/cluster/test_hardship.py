@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerBroken, start_together
 
-from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import durable
 from tests.programs.marks import sampled_in_python

@@ -11,12 +11,12 @@ from contextlib import closing, suppress
 
 import pytest
 from ticketing_conformance.cluster.nodes import NATIVE, Cluster, Plan
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.cluster import backlog
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.timing import Windows
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.flood import acquire, cancel, flooder, long_keys, memory_bytes
 from tests.programs.marks import only_python
 from tests.programs.servers import ticketingd

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import REFUSED
 from ticketing_server.raft.timing import Timing
 
-from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.programs.admin_tool import PYTHON_TOOL, at, give_lead
 from tests.programs.console.test_status_page import masked
 from tests.programs.marks import starts_both

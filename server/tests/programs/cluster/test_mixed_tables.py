@@ -9,9 +9,9 @@ from threading import Event
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.cluster import snapshot_file
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.locks_in_use import locks_in_use
 from tests.programs.marks import only_python

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import Tool, back_up
 from tests.programs.durable.test_lost_data import extend

@@ -10,12 +10,12 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.peers.handshake import NONCE_BYTES, RELAY, Handshake
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.formats_gen import PROTECTION_SECRET
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.flood import CLIENT_IDS, frame, share
 from tests.programs.hand_made_peer import CARD, Connection
 from tests.programs.relayed import SECRET, SLOT_AT, Relayed, client_tls, wait_until_closed

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.cluster.redirects import STUCK_RETURNS
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import free_ports
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.flood import acquire, cancel, frame
 from tests.programs.marks import only_python, releases, sampled_in_python, starts_both
 from tests.programs.relayed import SECRET, SLOT_AT, Relayed, wait_until_closed

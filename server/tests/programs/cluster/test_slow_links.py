@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from ticketing import sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.peers.frames import APPEND
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.linked_cluster import LinkedCluster, at_once
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import PYTHON, status, ticketingd

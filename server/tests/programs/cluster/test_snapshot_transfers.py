@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.peers import frames
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import answer, outrun_the_trailing_log

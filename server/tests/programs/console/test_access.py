@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.web.assets import load_assets
 from ticketing_server.web.site import Response
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.servers import CONSOLE, Server
 
 TOKEN = "0123456789abcdef"

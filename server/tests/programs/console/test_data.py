@@ -10,9 +10,9 @@ from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 from tests.programs.flood import acquire, flooder
 from tests.programs.marks import only_ticketingd

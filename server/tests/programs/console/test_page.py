@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.driver.logger import escape, readable
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 from tests.programs.locks_in_use import locks_in_use
 from tests.programs.marks import only_ticketingd

@@ -9,11 +9,12 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.driver.logger import escape
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.web.status import ITEMS_MAX
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.flood import acquire, flooder, share
 from tests.programs.marks import only_ticketingd, starts_both

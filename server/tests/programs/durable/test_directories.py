@@ -12,11 +12,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server import cli
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import formats_gen as f
 
-from tests.patience import WAIT_S, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
 from tests.programs.durable.test_directory_advice import write_newer

@@ -9,9 +9,10 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import (
     FILLER,

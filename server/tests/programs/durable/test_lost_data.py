@@ -9,9 +9,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import eventually, readiness, wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, back_up
 from tests.programs.durable_servers import answer, durable

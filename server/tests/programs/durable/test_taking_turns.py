@@ -14,10 +14,10 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import formats_gen as f
 
-from tests.patience import WAIT_S
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.durable_servers import FILLER, durable, holder_tokens, inspect, make_table_large
@@ -107,10 +107,8 @@ def await_change(path: Path, *prefixes: str) -> None:
     def names() -> set[str]:
         return {name for name in os.listdir(path) if name.startswith(prefixes)}
 
-    before, give_up_s = names(), time.monotonic() + 3 * WAIT_S
-    while names() == before:
-        assert time.monotonic() < give_up_s, f"one of {prefixes} changes"
-        time.sleep(0.0002)
+    before = names()
+    eventually(lambda: names() != before, f"one of {prefixes} changes", 3 * WAIT_S, every_s=0.0002)
 
 
 def kill_under_load(server: Server, path: Path, ledger: Ledger, moment: str) -> None:
@@ -138,17 +136,14 @@ def begin_to_read(server: Server, path: Path) -> None:
     """Start the server, and return once it has opened its directory."""
 
     def is_open() -> bool:
+        assert server.alive, server.log
         with suppress(FileNotFoundError):
             links = Path(f"/proc/{server.pid}/fd").iterdir()
             return any(link.readlink() == path / "lock" for link in links)
         return False
 
     server.begin()
-    give_up_s = time.monotonic() + WAIT_S
-    while not is_open():
-        assert server.alive, server.log
-        assert time.monotonic() < give_up_s, "the directory is opened"
-        time.sleep(0.001)
+    eventually(is_open, "the directory is opened", every_s=0.001)
 
 
 def leftovers(path: Path) -> Iterator[str]:

@@ -18,6 +18,7 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.error import URLError
 
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import AdminError
 from ticketing_server.admin.cli.target import Target
@@ -26,7 +27,7 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import ClusterProcesses, ServerProcess
 
-from tests.patience import WAIT_S, eventually, readiness
+from tests.patience import readiness
 from tests.plain_client import SIGN_OF_LIFE, PlainClient
 from tests.programs.durable_servers import FILLER, KEEPS_WAITERS, make_queue_long
 from tests.programs.flood import HOUR_MS, acquire, flooder, long_keys

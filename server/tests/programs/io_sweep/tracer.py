@@ -11,9 +11,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import ServerProcess
-
-from tests.patience import WAIT_S, eventually
 
 KINDS = {
     "open": ("openat",),

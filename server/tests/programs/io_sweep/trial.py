@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
 
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.testing import ServerBroken
 
-from tests.patience import WAIT_S, readiness
+from tests.patience import readiness
 from tests.programs.io_sweep import rules
 from tests.programs.io_sweep.cases import Case, Recording
 from tests.programs.io_sweep.life import Broken, Life, Refused, alone, copy_state, passes

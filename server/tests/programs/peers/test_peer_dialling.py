@@ -7,10 +7,10 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
 from ticketing_server.testing import Certificates, make_certificates
 
-from tests.patience import eventually
 from tests.programs.hand_made_peer import Beside
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import CLUSTER_SECRET, PYTHON, Server

@@ -9,6 +9,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.driver.peers.accepting import HANDSHAKES_MAX
 from ticketing_server.peers import frames
 from ticketing_server.peers.frames import frame
@@ -27,7 +28,7 @@ from ticketing_server.raft.messages import (
     Snapshot,
 )
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.durable_servers import write_lone_voter
 from tests.programs.flood import memory_bytes
 from tests.programs.hand_made_peer import CARD, Beside

@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import make_certificates, start_together
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.servers import Server
 from tests.programs.system_faults import HANG, SystemFaults
 from tools.builds.environments import ROOT

@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 
-from tests.patience import eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.marks import releases, starts_both
 from tests.programs.released.test_recovery_with_released import old_program as old_program
 from tests.programs.servers import PYTHON, Cluster

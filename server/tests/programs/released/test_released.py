@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import START_TIMEOUT_S, start_together
 
-from tests.patience import eventually
 from tests.programs.admin_tool import PYTHON_TOOL, Tool
 from tests.programs.marks import only_python, sampled_in_python
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server

@@ -15,10 +15,11 @@ from pathlib import Path
 
 import pytest
 import ticketing
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.marks import only_python, releases
 from tests.programs.servers import PYTHON, Cluster, released_server, ticketingd
 from tools.builds import released

@@ -13,9 +13,9 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.servers import Server, node_settings
 from tests.programs.settings.test_reloading import NEW, OLD, replace
 

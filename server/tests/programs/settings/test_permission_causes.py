@@ -19,8 +19,8 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 
-from tests.patience import eventually
 from tests.programs.durable_servers import contents
 from tests.programs.marks import starts_none
 from tests.programs.released import test_released

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.clients.test_restricted_secrets import is_let_in
 from tests.programs.servers import CONSOLE, Server, gauge, running_cluster

@@ -8,8 +8,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 
-from tests.patience import WAIT_S
 from tests.programs.servers import Server, run
 from tests.programs.tls.test_certificate_causes import PREFIXES, Files
 

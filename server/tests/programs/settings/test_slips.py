@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
+from ticketing_conformance.polling import eventually
 from ticketing_server.authority import new_authority
 from ticketing_server.testing import make_certificates
 
-from tests.patience import eventually
 from tests.programs import servers
 from tests.programs.servers import Server
 from tests.programs.settings.test_ticketingd import SECRET

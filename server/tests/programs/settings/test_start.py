@@ -19,13 +19,13 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server import __version__
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import STOP_TIMEOUT_S, Certificates, ServerBroken, make_certificates
 
-from tests.patience import WAIT_S, eventually
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_python

@@ -8,10 +8,11 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.cluster.entries import REQUESTS_MAX
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.programs.admin_tool import PYTHON_TOOL, back_up
 from tests.programs.durable_servers import (
     FILLER,

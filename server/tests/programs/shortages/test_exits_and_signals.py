@@ -10,8 +10,8 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import eventually
 
-from tests.patience import eventually
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import durable
 from tests.programs.marks import only_ticketingd

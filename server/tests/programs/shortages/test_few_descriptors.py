@@ -9,11 +9,12 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.peers.handshake import BULK, CONTROL
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerBroken, make_certificates, start_together
 
-from tests.patience import WAIT_S, eventually, readiness, wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import FILLER, answer, durable
 from tests.programs.flood import flooder

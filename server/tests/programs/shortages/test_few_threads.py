@@ -8,10 +8,11 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerBroken, start_together
 
-from tests.patience import WAIT_S, eventually, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.programs.durable_servers import (
     FILLER,
     KEEPS_WAITERS,

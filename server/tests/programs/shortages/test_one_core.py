@@ -11,9 +11,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
 
-from tests.patience import WAIT_S, wait_until_ready
+from tests.patience import wait_until_ready
 from tests.plain_client import BATCH, PlainClient
 from tests.programs.durable_servers import durable
 from tests.programs.flood import flooder, frame

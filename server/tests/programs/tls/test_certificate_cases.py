@@ -13,11 +13,11 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.settings.table import TlsFiles
 from ticketing_server.settings.tls import TlsError, TlsReloader
 from ticketing_server.testing import ServerBroken
 
-from tests.patience import WAIT_S
 from tests.programs.marks import only_python, only_ticketingd
 from tests.programs.servers import Server
 from tests.programs.tls.certificate_maker import DEFAULTS, certificates_of

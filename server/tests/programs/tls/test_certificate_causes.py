@@ -15,9 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import free_ports
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.admin_tool import Tool
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import Server, node_settings, run

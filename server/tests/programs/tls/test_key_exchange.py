@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import Server
 

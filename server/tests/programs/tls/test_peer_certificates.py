@@ -11,11 +11,11 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.settings.table import TlsFiles
 from ticketing_server.settings.tls import dial_context
 from ticketing_server.testing import free_ports
 
-from tests.patience import WAIT_S, eventually
 from tests.programs.marks import starts_both
 from tests.programs.servers import Server
 from tests.programs.tls.certificate_maker import certificates_of

@@ -18,9 +18,9 @@ from pathlib import Path
 from statistics import median
 
 import pytest
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.testing import make_certificates
 
-from tests.patience import WAIT_S
 from tests.programs.servers import PYTHON, Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="epoll shows the order of answers")
