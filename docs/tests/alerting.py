@@ -1,11 +1,14 @@
-"""Runs a real Prometheus in the office, set up as docs/operate/monitoring.md says."""
+"""Runs a real Prometheus in the office, set up as docs/operate/monitoring.md says.
+
+Its intervals, and the durations in its rules, are divided by `SPEED`. deploy/tests/test_alerts.py
+checks the rules with their real durations.
+"""
 
 from __future__ import annotations
 
 import json
 import re
 import shutil
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -13,12 +16,22 @@ import pytest
 import yaml
 from hosts import WAIT_S, Site, eventually
 from runbooks import Reader
+from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.builds.environments import ROOT
 
 MONITORING = ROOT / "deploy/monitoring"
-ALERT_S = 150
-"""The longest time that an alert about a stop in grants needs, with the page's scrape interval."""
+SPEED = max(1, 3 / TIME_SCALE)
+"""The servers' times don't scale, and the shortest `for` must still outlast an election."""
+ALERT_S = 150 / SPEED
+"""The longest time that an alert about a stop in grants needs."""
+_DURATION = re.compile(r"(for: |_interval: |offset |\[)(\d+)([smhd])\b")
+_UNIT_MS = {"s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+
+
+def faster(text: str) -> str:
+    """Return a configuration or a file of rules, with its durations divided by `SPEED`."""
+    return _DURATION.sub(lambda it: f"{it[1]}{int(it[2]) * _UNIT_MS[it[3]] / SPEED:.0f}ms", text)
 
 
 def rules() -> dict[str, dict[str, Any]]:
@@ -36,10 +49,10 @@ class Prometheus:
             pytest.skip("no prometheus in PATH (./nox -s toolchains)")
         self._office, self._reader = site.office, reader
         (block,) = reader.blocks("monitoring.md#alerts")
-        config = yaml.safe_load(reader.use(block))
+        config = yaml.safe_load(faster(reader.use(block)))
         config["rule_files"] += more_files
         for name in config["rule_files"]:
-            shutil.copy(MONITORING / name, site.office.home)
+            (site.office.home / name).write_text(faster((MONITORING / name).read_text()))
         (site.office.home / "prometheus.yml").write_text(yaml.safe_dump(config))
         site.office.run("prometheus --config.file prometheus.yml --storage.tsdb.path samples"
                         " --web.listen-address 127.0.0.1:9090 > prometheus.log 2>&1 &")  # fmt: skip
@@ -52,7 +65,7 @@ class Prometheus:
 
     def wait_for(self, query: str) -> None:
         """Wait until a query has a result."""
-        eventually(lambda: (self._get("query", query) or {}).get("result"), query)
+        self._wait(lambda: (self._get("query", query) or {}).get("result"), query)
 
     def loaded(self) -> set[str]:
         return {rule["name"] for group in self._get("rules")["groups"] for rule in group["rules"]}
@@ -67,18 +80,14 @@ class Prometheus:
         return [each for each in alerts if re.fullmatch(names, each["labels"]["alertname"])]
 
     def _wait(self, holds: Callable[[], Any], what: str) -> Any:
-        began_s = time.monotonic()
-        while not (found := holds()):
-            assert time.monotonic() < began_s + ALERT_S + WAIT_S, (what, self._get("alerts"))
-            time.sleep(2)
-        print(f"{what} after {time.monotonic() - began_s:.0f} s")
-        return found
+        return eventually(
+            holds, lambda: (what, self._get("alerts")), wait_s=ALERT_S + WAIT_S, every_s=1
+        )
 
     def expect(self, names: str) -> dict[str, str]:
         """Wait until an alert that matches the pattern fires, and return its annotations."""
         alert, *_ = self._wait(lambda: self._firing(names), f"{names} fires")
         self._reader.saw(alert["labels"]["alertname"])
-        print(alert["labels"]["alertname"], alert["annotations"]["summary"])
         annotations: dict[str, str] = alert["annotations"]
         return annotations
 

@@ -9,8 +9,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from hosts import DAEMON, PROGRAMS, REFERENCE, Site
-from runbooks import NOT_WITH_DAEMON, Reader
+from hosts import DAEMON, PROGRAMS, Setup, Site
+from runbooks import Reader
 
 from tools.builds import ticketingd_build
 
@@ -24,18 +24,15 @@ def daemon() -> Path:
         pytest.skip(str(missing))
 
 
-@pytest.fixture(params=[REFERENCE, DAEMON])
+@pytest.fixture
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
-    """The hosts. A test runs once with each server, unless it is in `NOT_WITH_DAEMON`."""
-    program, *traits = request.param.split("+")
-    if program == DAEMON and (reason := NOT_WITH_DAEMON.get(request.node.originalname)):
-        pytest.skip(reason)
+    """The hosts. They run ticketingd, unless the test names its setups with `runbooks.on`."""
+    setup = getattr(request, "param", Setup(DAEMON))
     if os.geteuid() != 0:
         pytest.skip("hosts with their own network and /etc need root")
     if missing := [program for program in PROGRAMS if shutil.which(program) is None]:
         pytest.skip(f"these programs are missing: {', '.join(missing)}")
-    with closing(Site(tmp_path, program, request.getfixturevalue("daemon"))) as made:
-        made.has_only_daemon, made.has_mounts = "alone" in traits, "mount" in traits
+    with closing(Site(tmp_path, setup, request.getfixturevalue("daemon"))) as made:
         yield made
 
 

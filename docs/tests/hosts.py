@@ -12,12 +12,14 @@ import re
 import shutil
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from ticketing_conformance import polling
 from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.builds import released
@@ -37,14 +39,22 @@ _BOOT = """
     ip link set lo up; echo up
     while read -r; do :; done
 """
+eventually = partial(polling.eventually, wait_s=WAIT_S, every_s=0.25)
+"""Polls slowly, because most conditions start processes on a host."""
 
 
-def eventually(holds: Callable[[], object], what: str) -> None:
-    """Wait until the condition holds."""
-    give_up_s = time.monotonic() + WAIT_S
-    while not holds():
-        assert time.monotonic() < give_up_s, what
-        time.sleep(0.2)
+@dataclass(frozen=True)
+class Setup:
+    """Says what the nodes of a site are like."""
+
+    program: str
+    is_alone: bool = False
+    """Whether ticketingd is the only program of this project on the nodes that `Site.add` makes."""
+    has_mount: bool = False
+    """Whether their data directories are mount points."""
+
+    def __str__(self) -> str:
+        return self.program + "+alone" * self.is_alone + "+mount" * self.has_mount
 
 
 def _setup_blocks() -> list[str]:
@@ -182,15 +192,11 @@ class Host:
 class Site:
     """The servers' hosts, and the office."""
 
-    def __init__(self, folder: Path, program: str, daemon: Path) -> None:
-        """The hosts run `program`, and have the build `daemon` of ticketingd."""
-        self.folder, self.program = folder, program
+    def __init__(self, folder: Path, setup: Setup, daemon: Path) -> None:
+        """All hosts have the build `daemon` of ticketingd."""
+        self.folder, self.program, self._setup = folder, setup.program, setup
         self._path = f"{_PATH}:{daemon.parent}"
         self._daemon = daemon
-        self.has_only_daemon = False
-        """Whether ticketingd is the only program of this project on the nodes that `add` makes."""
-        self.has_mounts = False
-        """Whether their data directories are mount points."""
         self.hosts: list[Host] = []
         self.office = Host(folder / "office", "192.0.2.100")
         self.office.run(f"""
@@ -213,9 +219,7 @@ class Site:
         host = Host(self.folder / name, f"192.0.2.{len(self.hosts) + 1}", self.program)
         host.variables["PATH"] = self._path
         self.hosts.append(host)
-        cable = (
-            f"ip link add to-{name} master switch up type veth peer eth0 netns {host.init.pid}"
-        )
+        cable = f"ip link add to-{name} master switch up type veth peer eth0 netns {host.init.pid}"
         subprocess.run(
             ["nsenter", f"-t{self.office.init.pid}", "--net", *cable.split()], check=True
         )
@@ -237,13 +241,11 @@ class Site:
         host = self.connect()
         shutil.copytree(self.office.home, host.home, dirs_exist_ok=True)
         host.run("rm certs/ca.key; cp certs/ca.pem certs/server.pem certs/server.key secrets")
-        if self.has_only_daemon:
-            host.variables["PATH"] = (
-                f"{_BIN}:{self._daemon.parent}:/usr/sbin:/usr/bin:/sbin:/bin"
-            )
+        if self._setup.is_alone:
+            host.variables["PATH"] = f"{_BIN}:{self._daemon.parent}:/usr/sbin:/usr/bin:/sbin:/bin"
             host.run("command -v ticketing-admin ticketing-server", code=1)
         host.run(_setup_blocks()[1])
-        if self.has_mounts:
+        if self._setup.has_mount:
             data = "/var/lib/ticketing"
             host.run(f"install -d -m 700 -o ticketing -g ticketing {data} {data}/lost+found")
             assert "busy" in host.run(f"mount --bind {data} {data}; mv {data} {data}-1", code=1)
@@ -271,7 +273,8 @@ class Site:
         """Start three nodes of a release, or by default of the current server."""
         hosts = [self.add(slot) for slot in range(3)]
         for host in hosts:
-            host.install(commit)
+            if commit:
+                host.install(commit)
             host.set(**settings)
         self.start(hosts)
         return hosts
@@ -304,15 +307,11 @@ class Site:
         self.office.variables["TICKETING_URL"] = f"ticketings://{endpoints}"
 
     def leader(self) -> Host:
-        found: list[Host] = []
+        def find() -> Host | None:
+            leads = "\nticketing_raft_is_leader 1"
+            return next((host for host in self.hosts if leads in host.get("/metrics")), None)
 
-        def look() -> list[Host]:
-            leads = re.compile(r"^ticketing_raft_is_leader 1", re.MULTILINE)
-            found[:] = [each for each in self.hosts if leads.search(each.get("/metrics"))]
-            return found
-
-        eventually(look, "a node leads")
-        return found[0]
+        return eventually(find, "a node leads")
 
     def take(self, key: str = "", options: str = "--lease 1h") -> int:
         """Wait for a key, by default a new one, and return its token. The ticket is kept."""
@@ -329,14 +328,11 @@ class Site:
         return "paused grants" in self._answer(key).stdout
 
     def _answer(self, key: str) -> subprocess.CompletedProcess[str]:
-        tries = []
+        def ask() -> subprocess.CompletedProcess[str] | None:
+            done = self.office.attempt(f"ticketing acquire --no-wait {key}")
+            return done if done.returncode != 69 or "paused grants" in done.stdout else None
 
-        def is_answered() -> bool:
-            tries.append(self.office.attempt(f"ticketing acquire --no-wait {key}"))
-            return tries[-1].returncode != 69 or "paused grants" in tries[-1].stdout
-
-        eventually(is_answered, "a server answers")
-        return tries[-1]
+        return eventually(ask, "a server answers", every_s=1)
 
     def start_job(self) -> None:
         """Start a job that holds the key `job`, and renews its lease."""

@@ -4,6 +4,8 @@ A test says with `follows` which sections it is responsible for. It must run eac
 blocks, and must come across everything that they set in `code font`: in a block that it has run,
 in that block's output, or in a text that it has passed to `Reader.saw`. Flags and variables may
 instead be in a program's help, and `Reader.understands` excuses a pattern.
+
+Every section runs on ticketingd. At least one test of each page also runs on ticketing-server.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hosts import ADMIN, DAEMON, REFERENCE, Host
+from hosts import ADMIN, DAEMON, REFERENCE, Host, Setup
 from ticketing_server.settings.table import SETTINGS
 
 from tools.builds.environments import ROOT
@@ -26,35 +28,32 @@ PAGES = (
     *(ROOT / "docs" / name for name in ("server.md", "cluster.md", "ports.md", "logs.md")),
     *sorted(set(ROOT.glob("docs/operate/*.md")) - {ROOT / "docs/operate/move.md"}),  # a redirect
 )
-FOLLOWED: set[str] = set()
-"""The sections that have a test, as `page.md#anchor`. A page's first section is just `page.md`."""
 NEED_SYSTEMD = {
     "nodes.md#use-another-data-directory",
     "backup.md#back-up-every-hour",
     "upgrade.md#switch-to-the-packages-unit",
 }
 """The sections that `deploy/machines` follows instead, because they need real systemd."""
-_MOVES = "it starts with ticketing-server, and moves to ticketingd itself"
-NOT_WITH_DAEMON = {
-    "test_a_durable_server_keeps_its_tickets_in_both_directions": _MOVES,
-    "test_a_cluster_keeps_its_tickets_in_both_directions": _MOVES,
-    "test_the_checks_find_what_ticketingd_lacks": _MOVES,
-    "test_each_server_starts_from_the_backup_of_the_other": _MOVES,
-    "test_the_admin_port_of_each_server_admits_its_clients": _MOVES,
-}
-"""The tests whose hosts don't start with ticketingd, and why. All others run with both."""
-in_an_emergency = pytest.mark.parametrize(
-    "site", [f"{REFERENCE}+mount", f"{DAEMON}+alone", f"{DAEMON}+alone+mount"], indirect=True
-)
-"""Runs a test on nodes that have only ticketingd, and with data directories on mount points."""
 FIND_DATA_DIR = "backup.md#find-the-data-directory"
 """The step that a reader takes before any block that needs its variable."""
 _BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 _PLACEHOLDER = re.compile(r"[A-Z]+")
 
 
+def on(*setups: Setup) -> pytest.MarkDecorator:
+    """Run a test once with each of these setups, instead of once with ticketingd."""
+    return pytest.mark.parametrize("site", setups, indirect=True, ids=str)
+
+
+on_both_servers = on(Setup(DAEMON), Setup(REFERENCE))
+starts_with_reference = on(Setup(REFERENCE))
+"""For a test that moves to ticketingd itself."""
+EMERGENCY = Setup(DAEMON, is_alone=True, has_mount=True)
+"""The hardest case for a repair: no Python tools, and a directory that can't be renamed."""
+
+
 def sections(pages: Sequence[Path] = PAGES) -> dict[str, str]:
-    """Return the text of every section."""
+    """Return each section's text by `page.md#anchor`. A page's first section is just `page.md`."""
     found = {}
     for page in pages:
         name = path = page.name
@@ -144,7 +143,6 @@ class Reader:
 
 def follows(*names: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Make a test, which has the argument `reader`, fail if it omits a part of these sections."""
-    FOLLOWED.update(names)
 
     def decorate(test: Callable[..., None]) -> Callable[..., None]:
         @functools.wraps(test)
@@ -153,6 +151,7 @@ def follows(*names: str) -> Callable[[Callable[..., None]], Callable[..., None]]
             omitted = {name: found for name in names if (found := list(reader.omissions(name)))}
             assert not omitted, f"the page has these, but the test didn't meet them: {omitted}"
 
+        checked.sections = names
         return checked
 
     return decorate

@@ -10,13 +10,14 @@ import sqlite3
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
@@ -130,7 +131,7 @@ def test_a_standby_waits_in_turns(server: ServerThread, tmp_path: Path) -> None:
         ticket = client.acquire("invoices/leader")
         standby = start(program, server, tmp_path)
         try:
-            wait_until(lambda: server.counters().requests.get(("acquire", "timed_out"), 0) > 1)
+            eventually(lambda: server.counters().requests.get(("acquire", "timed_out"), 0) > 1)
             ticket.release()
             assert leads(standby) > ticket.token
         finally:
@@ -156,14 +157,7 @@ def leads(copy: subprocess.Popen[str]) -> int:
 
 
 def wait_for_waiter(server: ServerThread) -> None:
-    wait_until(lambda: server.counters().waiters_attached == 1)
-
-
-def wait_until(is_true: Callable[[], bool]) -> None:
-    give_up_s = time.monotonic() + LONG
-    while not is_true():
-        assert time.monotonic() < give_up_s
-        time.sleep(0.02)
+    eventually(lambda: server.counters().waiters_attached == 1)
 
 
 def test_the_cron_job_runs_on_one_machine(server: ServerThread, tmp_path: Path) -> None:
@@ -179,17 +173,17 @@ def test_the_cron_job_runs_on_one_machine(server: ServerThread, tmp_path: Path) 
     job, reports = tmp_path / "nightly.sh", tmp_path / "reports"
     job.write_text(f"#!/bin/sh\necho $TICKETING_TOKEN >> {reports}\n")
     job.chmod(0o755)
-    # Run the command as cron would on each machine.
+    # Run the command as cron would on each host.
     words = ["sh", "-c", command.replace(script, str(job))]
-    machines = [subprocess.Popen(words, env=variables, stderr=subprocess.PIPE) for _ in range(3)]
-    wait_until(lambda: sum(machine.poll() == 0 for machine in machines) == 2)
-    wait_until(lambda: reports.exists() and reports.read_text().endswith("\n"))
+    hosts = [subprocess.Popen(words, env=variables, stderr=subprocess.PIPE) for _ in range(3)]
+    eventually(lambda: sum(host.poll() == 0 for host in hosts) == 2)
+    eventually(lambda: reports.exists() and reports.read_text().endswith("\n"))
     (token,) = reports.read_text().split()
-    # The machine that ran the job would hold the key for a minute, so release it early.
+    # The host that ran the job would hold the key for a minute, so release it early.
     with ticketing.sync.connect(server.url, secret=SECRET) as client:
         assert client.try_acquire("nightly-report") is None
         client.adopt(f"{token}:nightly-report", lease=1).release()
-    mails = [machine.communicate(timeout=LONG)[1] for machine in machines]
+    mails = [host.communicate(timeout=LONG)[1] for host in hosts]
     assert mails.count(b"") == 2
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import importlib
 import re
 from pathlib import Path
+from typing import Any
 
-from runbooks import FOLLOWED, NEED_SYSTEMD, NOT_WITH_DAEMON, Reader, sections
+from hosts import REFERENCE
+from runbooks import NEED_SYSTEMD, PAGES, Reader, sections
 
 from tools.builds.environments import ROOT
 
@@ -23,15 +25,27 @@ Read `applied` in `ticketing-admin status`, pass `--yes` or `--no-such-flag N`, 
 """
 
 
-def import_tests() -> set[str]:
-    """Import the tests of the runbooks, and return the names in their modules."""
+def following_tests() -> list[Any]:
+    """Return the tests that follow sections."""
     paths = Path(__file__).parent.glob("test_runbooks_*.py")
-    return {name for path in paths for name in dir(importlib.import_module(path.stem))}
+    members = [it for path in paths for it in vars(importlib.import_module(path.stem)).values()]
+    return [it for it in members if hasattr(it, "sections")]
+
+
+def test_the_python_server_meets_every_page() -> None:
+    met = {
+        section.partition("#")[0]
+        for test in following_tests()
+        for mark in getattr(test, "pytestmark", ())
+        if mark.args[:1] == ("site",) and any(it.program == REFERENCE for it in mark.args[1])
+        for section in test.sections
+    }
+    assert met == {page.name for page in PAGES}
 
 
 def test_every_section_has_a_test() -> None:
-    import_tests()
-    assert set(sections()) == FOLLOWED | NEED_SYSTEMD
+    followed = {section for test in following_tests() for section in test.sections}
+    assert set(sections()) == followed | NEED_SYSTEMD
     on_machines = "".join(path.read_text() for path in ROOT.glob("deploy/machines/test_*.py"))
     assert [name for name in NEED_SYSTEMD if f'{name}"' not in on_machines] == []
 
@@ -40,10 +54,6 @@ def test_no_command_assumes_a_data_directory_or_accepts_an_empty_one() -> None:
     reader = Reader(sorted(ROOT.glob("docs/operate/*.md")))
     commands = "".join(block for name in reader.sections for block in reader.blocks(name))
     assert not re.findall(r".*(?:/var/lib\b|\$\{?DATA_DIR(?!:\?)).*", commands)
-
-
-def test_the_tests_that_leave_out_ticketingd_exist() -> None:
-    assert set(NOT_WITH_DAEMON) <= import_tests()
 
 
 def test_a_block_that_is_not_run_and_a_field_that_is_not_shown_are_noticed(tmp_path: Path) -> None:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import shutil
+import time
 from pathlib import Path
 
 import pytest
-from alerting import ALERT_S, Prometheus, rules
-from hosts import Host, Site, eventually
+from alerting import ALERT_S, SPEED, Prometheus, rules
+from hosts import DAEMON, REFERENCE, Host, Setup, Site, eventually
 from runbooks import Reader, follows
 
 pytestmark = pytest.mark.slow
 PAGE = "troubleshooting.md"
 RELAY = Path(__file__).with_name("relay.py")
-NEW_CLIENTS = "while :; do ticketing run --wait 5s new -- true || :; sleep 5; done > new.log 2>&1 &"
+BUSY_S = 60 / SPEED
+"""Four scrapes, which is one more than TicketingNothingCommitted needs."""
+NEW_CLIENTS = "while :; do ticketing run --wait 5s new -- true & sleep 5; done > new.log 2>&1 &"
 
 
 def drop(host: Host, match: str) -> None:
@@ -51,7 +54,7 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
     outsider.variables |= office.variables | {"TICKETING_URL": "ticketings://a.example:5225"}
     (outsider.folder / "etc/hosts").write_text(f"{office.address} a.example\n")
     outsider.run(f"ticketing ping; {NEW_CLIENTS}")
-    office.run(f"ticketing bench --callers 20 --duration {ALERT_S // 2}s")
+    office.run(f"ticketing bench --callers 20 --duration {BUSY_S:.0f}s")
 
     # It fails over.
     leader = site.leader()
@@ -59,7 +62,8 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
     site.take()
     leader.run("systemctl start ticketing")
     site.expect_job()
-    office.run(f"ticketing bench --callers 1 --duration {ALERT_S // 2}s; ticketing check")
+    time.sleep(ALERT_S / 2)  # New clients keep arriving, and a false alert has time to fire.
+    office.run("ticketing check")
     prometheus.wait_for("ticketing_redirected_clients_total > 2")
     assert not prometheus.fired()
     assert "client_returns" not in logs(site)
@@ -67,8 +71,15 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
 
 
 @pytest.mark.parametrize(
-    ("blocked", "relay"),
-    [("every packet", "on"), ("new connections", "on"), ("new connections", "off")],
+    ("site", "blocked", "relay"),
+    [
+        (Setup(DAEMON), "every packet", "on"),
+        (Setup(DAEMON), "new connections", "on"),
+        (Setup(DAEMON), "new connections", "off"),
+        (Setup(REFERENCE), "new connections", "on"),
+    ],
+    indirect=["site"],
+    ids=str,
 )
 @follows(PAGE, f"{PAGE}#no-client-gets-a-lock", f"{PAGE}#clients-cant-reach-the-leader")
 def test_a_transfer_gets_around_a_blocked_leader(
@@ -101,6 +112,7 @@ def test_a_transfer_gets_around_a_blocked_leader(
         gauges = "".join(host.get("/metrics") for host in hosts)
         assert reader.saw("ticketing_relayed_connections") in gauges
         assert f"{reader.saw('client_relayed')} peer={office.address}:" in logs(site)
+        eventually(lambda: "client_returns" in logs(site), "a follower warns")
         warning = next(line for line in logs(site).splitlines() if "client_returns" in line)
         assert f"{leader.name}:5225" in reader.saw(warning)
     else:
@@ -136,7 +148,7 @@ def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader
     (site.folder / "delay").write_text("0.9")
     prometheus.expect("TicketingNoLeader")
     assert not is_granted(site)
-    assert "round trip" in hosts[0].get("/readyz")
+    eventually(lambda: "round trip" in hosts[0].get("/readyz"), "the page gives the reason")
     reader.get(hosts[0], "/metrics")
 
     (site.folder / "delay").unlink()
@@ -162,7 +174,7 @@ def test_a_wrong_mtu_on_every_link_is_reported_and_corrected(site: Site, reader:
 
     prometheus.expect("TicketingNothingCommitted|TicketingNoLeader")
     reader.understands("TicketingNothingCommitted", "TicketingNoLeader")
-    assert "entries_not_received" in reader.saw(logs(site))
+    eventually(lambda: "entries_not_received" in reader.saw(logs(site)), "a log names the cause")
     reader.run(ping, hosts[0], code=1)
     reader.run(ping.replace("1472", "1372"), hosts[0])
     reader.run(lower, *hosts)

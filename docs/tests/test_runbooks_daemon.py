@@ -6,7 +6,7 @@ import re
 
 import pytest
 from hosts import REFERENCE, Host, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, starts_with_reference
 from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
@@ -74,6 +74,7 @@ def check_first(reader: Reader, *hosts: Host) -> None:
         reader.run(*reader.blocks(LIMITS), host)
 
 
+@starts_with_reference
 def test_a_durable_server_keeps_its_tickets_in_both_directions(
     server: Host, reader: Reader
 ) -> None:
@@ -92,6 +93,7 @@ def test_a_durable_server_keeps_its_tickets_in_both_directions(
     assert token_of(acquire(server, "third")) > token_of(second)
 
 
+@starts_with_reference
 @follows("upgrade.md#move-between-the-servers", LIMITS, THERE, BACK)
 def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Reader) -> None:
     hosts = [site.add(slot) for slot in range(3)]
@@ -144,6 +146,7 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     reader.admin(a, "status")
 
 
+@starts_with_reference
 @follows(
     "upgrade.md#check-first",
     VERSION_3,
@@ -183,6 +186,7 @@ def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> No
     assert a.get("/readyz") == "ready\n"
 
 
+@starts_with_reference
 @follows(BACKUP)
 def test_each_server_starts_from_the_backup_of_the_other(server: Host, reader: Reader) -> None:
     stop, restore, start = reader.blocks(RESTORE)
@@ -200,6 +204,7 @@ def test_each_server_starts_from_the_backup_of_the_other(server: Host, reader: R
         assert token_of(acquire(server, f"after-{key}")) > token
 
 
+@starts_with_reference
 @follows("admin.md#access", "ports.md#the-admin-port")
 def test_the_admin_port_of_each_server_admits_its_clients(server: Host, reader: Reader) -> None:
     def administer() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 import pytest
-from hosts import Host, Site, eventually
-from runbooks import Reader, follows, in_an_emergency
+from hosts import DAEMON, REFERENCE, Host, Setup, Site, eventually
+from runbooks import EMERGENCY, Reader, follows, on
 from test_runbooks_recovery import RESTORE, choose, files_of
 
 pytestmark = pytest.mark.slow
@@ -15,7 +15,7 @@ BRING_BACK = "nodes.md#bring-the-files-back"
 MOVE = "nodes.md#changing-a-nodes-address"
 
 
-@in_an_emergency
+@on(EMERGENCY, Setup(REFERENCE))
 @follows("nodes.md", "nodes.md#replacing-a-node")
 def test_a_node_is_replaced_but_never_a_majority(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
@@ -42,7 +42,7 @@ def test_a_node_is_replaced_but_never_a_majority(site: Site, reader: Reader) -> 
     assert "identity" in files_of(c)
 
 
-@in_an_emergency
+@on(EMERGENCY, Setup(DAEMON), Setup(REFERENCE, has_mount=True))
 @follows(SET_ASIDE, BRING_BACK)
 def test_files_that_were_set_aside_come_back(site: Site, reader: Reader) -> None:
     server = site.single()

@@ -7,8 +7,14 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from hosts import NAMES, Host, Site, eventually
-from runbooks import FIND_DATA_DIR, Reader, follows, in_an_emergency
+from hosts import NAMES, REFERENCE, Host, Setup, Site, eventually
+from runbooks import (
+    EMERGENCY,
+    FIND_DATA_DIR,
+    Reader,
+    follows,
+    on,
+)
 
 pytestmark = pytest.mark.slow
 CHOOSE = "backup.md#choose-the-grace-and-the-lowest-token"
@@ -47,7 +53,7 @@ def files_of(host: Host) -> set[str]:
     return {path.name for path in (host.folder / "lib/ticketing").iterdir()}
 
 
-@in_an_emergency
+@on(EMERGENCY)
 @follows("backup.md", FIND_DATA_DIR, CHOOSE, RESTORE)
 def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     site: Site, reader: Reader
@@ -79,7 +85,7 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     assert "as soon as" in a.run(reader.saw(zero))
 
 
-@in_an_emergency
+@on(EMERGENCY, Setup(REFERENCE, has_mount=True))
 @follows(RECOVER, "backup.md#shorten-a-pause")
 def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: Reader) -> None:
     a, b, c = hosts = site.cluster()
@@ -155,34 +161,6 @@ def test_an_old_majority_exits_once_its_successor_has_granted(site: Site, reader
     assert site.is_refused("granted-by-the-successor")
 
 
-def test_a_lone_successor_gives_way_to_a_released_node(site: Site, reader: Reader) -> None:
-    a, b, c = site.cluster("e7edcf54")
-    choose(reader, c, site.take(), grace="0s")
-    a.crash()
-    b.crash()
-    c.install()
-    reader.run(reader.blocks(RECOVER)[2], dry_run(reader, [c]))
-    site.take()
-    a.boot()
-    assert c.exit_code() == 4
-    assert a.is_running
-
-
-def test_a_successor_that_has_granted_nothing_gives_way(site: Site, reader: Reader) -> None:
-    a, b, c = site.cluster()
-    choose(reader, c, site.take("held"), grace="1d")
-    a.crash()
-    b.crash()
-    reader.run(reader.blocks(RECOVER)[2], dry_run(reader, [c]))
-    a.boot()
-    assert c.exit_code() == 4
-    b.boot()
-    b.wait_until_ready()
-    reader.run(*reader.blocks("nodes.md#replacing-a-node"), c)
-    assert site.is_refused("held")
-    site.take()
-
-
 @follows("backup.md#if-the-old-nodes-return", UNDO)
 def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
@@ -217,7 +195,7 @@ def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
     reader.saw(a.log + c.log)
 
 
-@in_an_emergency
+@on(EMERGENCY, Setup(REFERENCE, has_mount=True))
 @follows("grow.md", "grow.md#from-one-durable-server-to-a-cluster")
 def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) -> None:
     a = site.single()
@@ -245,7 +223,7 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     assert site.is_refused("held")
 
 
-@in_an_emergency
+@on(EMERGENCY)
 @follows("grow.md#from-three-nodes-to-five")
 def test_three_nodes_become_five(site: Site, reader: Reader) -> None:
     old = site.cluster()

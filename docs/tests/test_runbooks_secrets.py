@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 import yaml
 from hosts import DAEMON, Host, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, on_both_servers
 
 from tools.builds.environments import ROOT
 
@@ -101,6 +101,7 @@ def test_the_cluster_secret_needs_its_second_round(site: Site, reader: Reader) -
     assert is_cut_off(c, hosts)
 
 
+@on_both_servers
 @follows("secrets.md#changing-secrets-and-certificates", "secrets.md#the-clients-secret")
 def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reader) -> None:
     hosts, office = site.cluster(), site.office
@@ -128,6 +129,7 @@ def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reade
     site.take()
 
 
+@on_both_servers
 @follows("secrets.md", "secrets.md#secret-files", "secrets.md#keys-per-team")
 def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
@@ -197,6 +199,7 @@ def test_the_authority_changes_without_cutting_off_a_node(site: Site, reader: Re
     assert office.attempt("TICKETING_CA_FILE=certs/ca.pem ticketing ping").returncode
 
 
+@on_both_servers
 def test_a_node_that_presents_a_new_authority_too_early_is_cut_off(
     site: Site, reader: Reader
 ) -> None:

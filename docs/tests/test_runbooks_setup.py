@@ -6,7 +6,7 @@ import re
 
 import pytest
 from hosts import DAEMON, REFERENCE, Host, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, on_both_servers
 from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
@@ -38,6 +38,7 @@ def new_client(site: Site, reader: Reader, source: Host) -> Host:
     return client
 
 
+@on_both_servers
 @follows(
     "server.md", "server.md#start-the-server", "server.md#check-the-server", "server.md#memory",
     "server.md#disk-space",
@@ -70,6 +71,7 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     assert re.search(r"(?m)^ticketing_wal_room_bytes [1-9]", reader.get(server, "/metrics"))
 
 
+@on_both_servers
 @follows(
     "cluster.md", "cluster.md#make-the-secrets", START, CHECK, "tls.md",
     "cluster.md#only-the-leader-serves-clients", "cluster.md#distance-between-nodes",
@@ -124,7 +126,7 @@ def test_the_slips_with_a_certificate_are_named_and_mended(site: Site, reader: R
     site.office.run(f"{renew.strip()} --host localhost")
     site.office.copy("certs", server)
     reader.run(present, server)
-    eventually(lambda: server.attempt(trust).returncode == 0, "the name is accepted")
+    eventually(lambda: server.attempt(trust).returncode == 0, "the name is accepted", every_s=1)
 
 
 @follows(OTHER_SECRET)
@@ -136,7 +138,8 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
         host.run("systemctl start ticketing")
     for host in hosts:
         eventually(
-            lambda host=host: "different cluster secrets" in reader.get(host, "/readyz"), "it is named"
+            lambda host=host: "different cluster secrets" in reader.get(host, "/readyz"),
+            "it is named",
         )
         assert "unreachable" not in host.get("/readyz")
         eventually(lambda host=host: "peer_refused" in reader.saw(host.log), "it is logged")
@@ -152,6 +155,7 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
         host.wait_until_ready()
 
 
+@on_both_servers
 @follows("ports.md", "ports.md#signals-and-the-ready-file", "ports.md#exit-codes")
 def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Reader) -> None:
     node = site.add(0)

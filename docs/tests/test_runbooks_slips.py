@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from hosts import DAEMON, Site, eventually
+from hosts import Site, eventually
 from runbooks import Reader
 from test_runbooks_recovery import RECOVER, RESTORE, choose, dry_run, files_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("site", [DAEMON], indirect=True)]
+pytestmark = pytest.mark.slow
 
 
 def test_a_backup_is_restored_into_the_directory_of_the_service(site: Site, reader: Reader) -> None:

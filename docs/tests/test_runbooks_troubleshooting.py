@@ -7,7 +7,12 @@ import re
 import pytest
 from alerting import rules
 from hosts import Site, eventually
-from runbooks import Reader, follows, sections
+from runbooks import (
+    Reader,
+    follows,
+    on_both_servers,
+    sections,
+)
 
 from tools.builds.environments import ROOT
 from tools.release.source import REPOSITORY
@@ -37,6 +42,7 @@ def test_the_table_of_symptoms_links_to_every_entry() -> None:
     assert sorted(listed) == sorted(below)
 
 
+@on_both_servers
 @pytest.mark.slow
 @follows(*entries(
     "no-server-answers", "the-cluster-has-no-leader", "grants-are-paused", "requests-are-slow",
@@ -75,6 +81,7 @@ def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> Non
     reader.saw(a.log + b.log + c.log)
 
 
+@on_both_servers
 @pytest.mark.slow
 @follows(*entries(
     "some-clients-fail", "no-greeting-arrives", "a-crowd-returns-over-tls", "a-secret-is-refused",
@@ -113,7 +120,7 @@ def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None
     reader.saw((ROOT / "deploy/systemd/ticketing.service").read_text())
 
     # Only a large table's snapshot is made in the background, so this checks just the name.
-    for driver in ("src/ticketing_server/driver/*.py", "engine/ticketingd/src/driver/*.rs"):
+    for driver in ("src/ticketing_server/driver/*.py", "engine/ticketingd/src/driver/**/*.rs"):
         assert any('"snapshot_failed"' in it.read_text() for it in ROOT.glob(f"server/{driver}"))
     reader.understands("snapshot_failed")
     # ticketingd's test_few_descriptors.py and test_few_threads.py cause these in both servers.

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import ticketing_server.web
 from hosts import DAEMON, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, on_both_servers
 
 from tools.builds.environments import ROOT
 
@@ -17,6 +17,7 @@ pytestmark = pytest.mark.slow
 SHIFTED_CLOCK = ROOT / "integrations/tests/shifted_clock.c"
 
 
+@on_both_servers
 @follows("admin.md", "admin.md#release-a-teams-tickets")
 def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader) -> None:
     hosts = site.cluster()
@@ -52,6 +53,7 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     reader.run("ticketing-admin --help; ticketing-server --version", leader)
 
 
+@on_both_servers
 @follows("console.md", "console.md#actions")
 def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
     host = site.add(0)
@@ -85,6 +87,7 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
         assert label in console
 
 
+@on_both_servers
 @follows("monitoring.md", "ports.md#http-pages", "logs.md")
 def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office

@@ -24,6 +24,7 @@ pytest.importorskip("mkdocs", reason="mkdocs is not installed")
 CHROMIUM = shutil.which("chromium")
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.xdist_group("site"),  # With --dist=loadgroup, only one worker builds the site.
     pytest.mark.skipif(not (CHROMIUM and shutil.which("npm")), reason="needs chromium and npm"),
 ]
 PATIENCE_MS = 60_000 * TIME_SCALE
