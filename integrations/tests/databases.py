@@ -12,7 +12,6 @@ import signal
 import sqlite3
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass
@@ -25,6 +24,7 @@ import pytest
 import redis
 from pair import PATIENCE_S
 from pymysql.constants import ER
+from ticketing_conformance.polling import eventually
 
 from tools.builds.toolchains import find_program
 
@@ -186,16 +186,17 @@ def _serving(
     log = folder / "log"
     with log.open("wb") as file:
         server = subprocess.Popen(command, cwd=folder, stdout=file, stderr=file, user=user)
+
+    def answers() -> bool:
+        assert server.poll() is None, log.read_text()
+        try:
+            connect().close()
+        except (psycopg.OperationalError, pymysql.OperationalError, redis.ConnectionError):
+            return False
+        return True
+
     try:
-        give_up = time.monotonic() + PATIENCE_S
-        while True:
-            try:
-                connect().close()
-                break
-            except (psycopg.OperationalError, pymysql.OperationalError, redis.ConnectionError):
-                assert server.poll() is None, log.read_text()
-                assert time.monotonic() < give_up, log.read_text()
-                time.sleep(0.05)
+        eventually(answers, log.read_text, PATIENCE_S, every_s=0.1)
         yield
     finally:
         server.send_signal(stop)

@@ -1,18 +1,14 @@
 """Builds the applications on the pages in clients/java/frameworks, from nothing but the page."""
 
-import os
 import re
 import shlex
-import subprocess
-import tempfile
+import zlib
 from collections.abc import Mapping
-from functools import cache
 from pathlib import Path
 
-from pair import toolchain
+from builds import Builds, shell
 
 from tools.builds.environments import ROOT
-from tools.trials.quickstart import fresh_clone
 
 JAVA = ROOT / "clients/java"
 # An application starts sooner with these, which matters if several share a core.
@@ -23,18 +19,15 @@ def page_of(adapter: str) -> str:
     return (JAVA / "frameworks" / adapter / "README.md").read_text("utf-8")
 
 
-def _run(commands: str, folder: Path) -> None:
-    variables = {**os.environ, **toolchain("java"), **QUICK_JVM}
-    subprocess.run(["bash", "-ec", commands], cwd=folder, env=variables, check=True)
+def maven(builds: Builds, commands: str, folder: Path) -> None:
+    """Run Maven for one worker at a time, because all of them write to its local repository."""
+    with builds.lock("maven"):
+        shell("java", commands, folder, **QUICK_JVM)
 
 
-@cache
-def _install(commands: str) -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        _run(commands, fresh_clone(Path(folder)))
-
-
-def build(adapter: str, folder: Path, changes: Mapping[str, str] | None = None) -> list[str]:
+def build(
+    builds: Builds, adapter: str, folder: Path, changes: Mapping[str, str] | None = None
+) -> list[str]:
     """Follow a page in an empty folder, and return its last command, which starts the application.
 
     Each key of `changes` must occur once on the page, and is replaced by its value.
@@ -48,7 +41,9 @@ def build(adapter: str, folder: Path, changes: Mapping[str, str] | None = None) 
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, "utf-8")
     install, use = re.findall(r"^```sh\n(.*?)^```$", page, re.S | re.M)
-    _install(install)
+    # Pages with the same commands share one installation.
+    name = f"java-{zlib.crc32(install.encode())}"
+    builds.once(name, lambda _: maven(builds, install, builds.clone()))
     compile_it, start = use.splitlines()
-    _run(compile_it, folder)
+    maven(builds, compile_it, folder)
     return shlex.split(start)

@@ -16,10 +16,11 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import NoReturn, Self, TypeVar
 
 import pytest
 from ticketing_conformance.adapters.languages import load_languages
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
@@ -90,6 +91,24 @@ class Instance:
                 start_new_session=True,
             )
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def wait_for(self, pattern: str, start: int = 0) -> str:
+        """Wait until the output from `start` onwards matches, and return that part of it."""
+
+        def find() -> str | None:
+            has_exited = self.process.poll() is not None
+            if re.search(pattern, output := self.output.read_text()[start:]):
+                return output
+            assert not has_exited, output
+            return None
+
+        return eventually(find, self.output.read_text, PATIENCE_S, every_s=0.1)
+
     def owns(self, pid: int) -> bool:
         try:
             return os.getsid(pid) == self.process.pid
@@ -127,12 +146,15 @@ class _Trial:
     def connections(self) -> int:
         return int(json.loads(self.server.get("/status", PATIENCE_S))["connections"])
 
-    def fail(self, why: str) -> None:
+    def report(self, why: str) -> str:
         outputs = [
             (one.output.name, one.output.read_text(errors="replace")) for one in self.instances
         ]
         shown = [*outputs, ("JOB_LOG", self.log.read_text()), ("the server", self.server.log)]
-        raise AssertionError("\n".join([why, *(f"--- {n}\n{text[-3000:]}" for n, text in shown)]))
+        return "\n".join([why, *(f"--- {n}\n{text[-3000:]}" for n, text in shown)])
+
+    def fail(self, why: str) -> NoReturn:
+        raise AssertionError(self.report(why))
 
     def check(self) -> None:
         for fault in faults_in(self.lines(), self.killed):
@@ -142,14 +164,11 @@ class _Trial:
                 self.fail(f"{one.output.stem} ended with {code}")
 
     def wait_for(self, what: str, find: Callable[[], _Found | None]) -> _Found:
-        give_up = time.monotonic() + PATIENCE_S
-        while True:
+        def checked() -> _Found | None:
             self.check()
-            if found := find():
-                return found
-            if time.monotonic() > give_up:
-                self.fail(f"waited {PATIENCE_S:.0f} s for {what}")
-            time.sleep(0.02)
+            return find()
+
+        return eventually(checked, lambda: self.report(what), PATIENCE_S)
 
     def wait_for_runs(self, what: str, count: int, instance: Instance | None = None) -> None:
         since = len(self.lines())
@@ -222,9 +241,7 @@ def check_pair(
         def start(number: int) -> Instance:
             own = {"TICKETING_URL": server.url, "JOB_LOG": str(log), "INSTANCE": str(number)}
             output = folder / f"instance-{number}.out"
-            instance = Instance(command, cwd, {**(variables or {}), **own}, output)
-            stack.callback(instance.kill)
-            return instance
+            return stack.enter_context(Instance(command, cwd, {**(variables or {}), **own}, output))
 
         trial = _Trial(server, log)
         trial.instances.append(start(0))

@@ -8,13 +8,12 @@ import shutil
 import subprocess
 import sys
 import textwrap
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from pair import PATIENCE_S
+from ticketing_conformance.polling import eventually
 
 from tools.builds.environments import ROOT
 
@@ -57,17 +56,10 @@ def celery_variables(folder: Path) -> Iterator[dict[str, str]]:
     words = ["redis-server", "--port", "0", "--unixsocket", str(path), "--save", ""]
     with subprocess.Popen(words, cwd=folder, stdout=subprocess.DEVNULL) as broker:
         try:
-            wait_until(path.exists)
+            eventually(path.exists)
             yield {"CELERY_BROKER_URL": f"redis+socket://{path}", "PATH": PATH}
         finally:
             broker.kill()
-
-
-def wait_until(is_true: Callable[[], object]) -> None:
-    give_up = time.monotonic() + PATIENCE_S
-    while not is_true():
-        assert time.monotonic() < give_up
-        time.sleep(0.02)
 
 
 def write_modules(folder: Path, **modules: str) -> None:

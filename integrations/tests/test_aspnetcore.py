@@ -1,14 +1,13 @@
 """Runs two instances of the example for ASP.NET Core, whose job is a hosted service."""
 
-import os
 import re
 import subprocess
-import time
 from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
-from pair import PATIENCE_S, Instance, check_pair, toolchain
+from builds import Builds, shell
+from pair import Instance, check_pair, toolchain
 from ticketing_server.testing import ServerProcess
 
 from tools.builds.environments import ROOT
@@ -36,33 +35,21 @@ def test_the_page_is_enough_for_a_new_application(
 ) -> None:
     page = (CLIENT / "aspnetcore/README.md").read_text()
     project = tmp_path / "reports"
-
-    def run(script: str, folder: Path = project) -> None:
-        given = {**os.environ, **variables}
-        subprocess.run(["bash", "-ec", script], cwd=folder, env=given, check=True)
-
-    run(page.partition("```sh\n")[2].partition("```")[0], fresh_clone(tmp_path))
+    shell("csharp", page.partition("```sh\n")[2].partition("```")[0], fresh_clone(tmp_path))
     sources = re.findall(r"```csharp\n(.*?)```", page, re.DOTALL)
     for name, source in zip(("Program.cs", "Report.cs"), sources, strict=True):
         (project / name).write_text(source)
-    run("dotnet build --disable-build-servers -p:NuGetAudit=false")
+    shell("csharp", "dotnet build --disable-build-servers -p:NuGetAudit=false", project)
     with ServerProcess() as server:
         command = ["dotnet", "run", "--no-build", "--urls=http://127.0.0.1:0"]
         given = {**variables, "TICKETING_URL": server.url}
-        app = Instance(command, project, given, tmp_path / "out")
-        try:
-            give_up = time.monotonic() + PATIENCE_S
-            while "building a report" not in (output := app.output.read_text()):
-                assert app.process.poll() is None, output
-                assert time.monotonic() < give_up, output
-                time.sleep(0.1)
-        finally:
-            app.kill()
+        with Instance(command, project, given, tmp_path / "out") as app:
+            app.wait_for("building a report")
 
 
-def test_two_instances(variables: Mapping[str, str], tmp_path: Path) -> None:
-    build = [str(CLIENT / "build.sh"), "aspnetcore/example"]
-    subprocess.run(build, env={**os.environ, **variables}, check=True)
-    program = CLIENT / "build" / NAME / "Release" / f"{NAME}.dll"
+def test_two_instances(builds: Builds, variables: Mapping[str, str], tmp_path: Path) -> None:
+    client = builds.clone() / "clients/csharp"
+    shell("csharp", "./build.sh aspnetcore/example", client)
+    program = client / "build" / NAME / "Release" / f"{NAME}.dll"
     settings = ["--urls=http://127.0.0.1:0", "--Ticketing:Defaults:Lease=00:00:02"]
     check_pair(["dotnet", str(program), *settings], tmp_path, cwd=tmp_path, variables=variables)

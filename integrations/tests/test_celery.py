@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from pair import Instance, check_pair
-from python_apps import blocks, celery_variables, snippet, wait_until, write_modules
+from python_apps import blocks, celery_variables, snippet, write_modules
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 # Each worker also sends tasks, so that there is work as long as one of them lives.
@@ -125,15 +126,12 @@ def test_the_task_of_a_killed_worker_runs_again(tmp_path: Path, variables: dict[
     write_modules(tmp_path, tasks=tasks().replace("lease=2", "lease=15"), reports=HANGS_ONCE)
     runs, output = tmp_path / "runs", tmp_path / "worker.out"
     with ServerThread() as server:
-        instance = Instance(worker(), tmp_path, {**variables, "TICKETING_URL": server.url}, output)
-        try:
+        with Instance(worker(), tmp_path, {**variables, "TICKETING_URL": server.url}, output):
             call = ["celery", "-A", "tasks", "call", "tasks.report"]
             subprocess.run(call, cwd=tmp_path, env=variables, check=True)
-            wait_until(lambda: runs.exists() and runs.read_text())
+            eventually(lambda: runs.exists() and runs.read_text())
             os.kill(int(runs.read_text()), signal.SIGKILL)
-            wait_until(lambda: len(runs.read_text().split()) == 2)
-        finally:
-            instance.kill()
+            eventually(lambda: len(runs.read_text().split()) == 2)
         assert server.counters().tickets_ended["lease_over"] == 1
 
 

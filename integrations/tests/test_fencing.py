@@ -95,6 +95,11 @@ def databases() -> Iterator[Callable[[str], Database]]:
         yield get
 
 
+def case(database: str, detail: str) -> Any:
+    """Return parameters that keep a database's tests on one worker, so that it starts once."""
+    return pytest.param(database, detail, marks=pytest.mark.xdist_group(database))
+
+
 def faults(
     database: Database,
     level: str,
@@ -131,7 +136,7 @@ def faults(
                     yield f"{fault} ({layout}: {', '.join(order.steps)})"
 
 
-@pytest.mark.parametrize(("name", "level"), [(n, one) for n in LEVELS for one in LEVELS[n]])
+@pytest.mark.parametrize(("name", "level"), [case(n, one) for n in LEVELS for one in LEVELS[n]])
 def test_the_page_is_right_in_every_order(
     databases: Callable[[str], Database], name: str, level: str
 ) -> None:
@@ -277,7 +282,7 @@ DEFAULT_LEVELS = {
 
 
 @pytest.mark.parametrize(
-    ("name", "title"), [(n, t) for n in LEVELS for t in MISTAKES if n in MISTAKES[t].databases]
+    ("name", "title"), [case(n, t) for n in LEVELS for t in MISTAKES if n in MISTAKES[t].databases]
 )
 def test_a_mistake_is_caught(databases: Callable[[str], Database], name: str, title: str) -> None:
     mistake = MISTAKES[title]

@@ -3,14 +3,13 @@
 import os
 import re
 import shutil
-import subprocess
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from java_apps import JAVA, QUICK_JVM, build, page_of
-from pair import PATIENCE_S, Instance, check_pair, toolchain
+from builds import Builds
+from java_apps import JAVA, QUICK_JVM, build, maven, page_of
+from pair import Instance, check_pair, toolchain
 from ticketing_server.testing import ServerProcess
 
 ADAPTERS = ["shedlock", "spring-integration", "spring-boot"]
@@ -44,15 +43,13 @@ try {
 
 
 @pytest.fixture(scope="module")
-def class_path(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Build a copy, because the client's own tests may be building the original."""
-    variables = {**os.environ, **toolchain("java")}
-    copy = tmp_path_factory.mktemp("build") / "java"
-    shutil.copytree(JAVA, copy, ignore=shutil.ignore_patterns("target"))
-    modules = ["-Pframeworks", "--projects=../frameworks/tests", "--also-make"]
-    command = ["mvn", "-B", "-q", "-f", "all/pom.xml", *modules, "compile"]
-    subprocess.run(command, cwd=copy, env=variables, check=True)
-    target = copy / "frameworks/tests/target"
+def class_path(builds: Builds) -> str:
+    def compile_copy(folder: Path) -> None:
+        shutil.copytree(JAVA, folder / "java", ignore=shutil.ignore_patterns("target"))
+        modules = "-Pframeworks --projects=../frameworks/tests --also-make"
+        maven(builds, f"mvn -B -q -f all/pom.xml {modules} compile", folder / "java")
+
+    target = builds.once("java-examples", compile_copy) / "java/frameworks/tests/target"
     return f"{target / 'classes'}{os.pathsep}{(target / 'classpath').read_text()}"
 
 
@@ -66,30 +63,23 @@ def output_until(command: Sequence[str], folder: Path, *wanted: str) -> str:
     """Run an application with a durable server, until its output matches every pattern."""
     with ServerProcess(data_dir=str(folder / "data")) as server:
         variables = {**toolchain("java"), **QUICK_JVM, "TICKETING_URL": server.url}
-        instance = Instance(command, folder, variables, folder / "output")
-        give_up = time.monotonic() + PATIENCE_S
-        try:
-            while True:
-                is_over = instance.process.poll() is not None or time.monotonic() > give_up
-                output = instance.output.read_text()
-                if all(re.search(pattern, output) for pattern in wanted):
-                    return output
-                assert not is_over, output
-                time.sleep(0.1)
-        finally:
-            instance.kill()
+        with Instance(command, folder, variables, folder / "output") as instance:
+            for pattern in wanted:
+                instance.wait_for(pattern)
+            return instance.output.read_text()
 
 
-@pytest.mark.parametrize("adapter", ADAPTERS)
-def test_the_page_is_enough_for_an_empty_folder(adapter: str, tmp_path: Path) -> None:
-    output = output_until(build(adapter, tmp_path), tmp_path, r"report with token \d+")
+def test_the_page_is_enough_for_an_empty_folder(builds: Builds, tmp_path: Path) -> None:
+    """test_ticks_shedlock.py follows the other two pages."""
+    command = build(builds, "spring-integration", tmp_path)
+    output = output_until(command, tmp_path, r"report with token \d+")
     assert "no key prefix" not in output
 
 
 @pytest.mark.parametrize("version", ["3.5.16", "4.2.0"])
-def test_each_line_of_boot_gets_every_bean(version: str, tmp_path: Path) -> None:
+def test_each_line_of_boot_gets_every_bean(builds: Builds, version: str, tmp_path: Path) -> None:
     changes = {">4.2.0<": f">{version}<", STARTER: MORE_STARTERS, START: START_AND_SHOW_BEANS}
-    command = build("spring-boot", tmp_path, changes)
+    command = build(builds, "spring-boot", tmp_path, changes)
     output = output_until(command, tmp_path, r"timers \d+\n", r"report with token \d+")
     shown = re.findall(r"^(?:locked|health|timers) .*", output, re.MULTILINE)
     assert shown == ["locked TicketingLock[k]", "health UP", "timers 2"]

@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from builds import Builds, shell
 from pair import PATIENCE_S, toolchain
-from test_ticks_node import install_client, shell
+from test_ticks_node import install_client
 from ticketing_server.testing import ServerProcess
 
+pytestmark = pytest.mark.xdist_group("node-tools")
 # `tools` is `jest` or `vi`.
 SUITE = """
 test("the client works under fake timers, and after them", async () => {
@@ -61,9 +63,9 @@ connect().then(async (client) => {
 
 
 @pytest.fixture(scope="module")
-def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = install_client(tmp_path_factory.mktemp("tools"))
-    shell("npm install --no-audit --no-fund jest@30 vitest@3 esbuild@0.28", folder)
+def project(builds: Builds, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = install_client(builds, tmp_path_factory.mktemp("tools"))
+    shell("javascript", "npm install --no-audit --no-fund jest@30 vitest@3 esbuild@0.28", folder)
     return folder
 
 

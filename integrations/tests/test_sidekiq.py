@@ -4,14 +4,14 @@ import json
 import re
 import shutil
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 import ticketing.sync
 from pair import PATIENCE_S, check_pair, toolchain
+from ticketing_conformance.polling import eventually
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
 
@@ -31,13 +31,6 @@ def running(command: Sequence[str], variables: Mapping[str, str]) -> Iterator[Pr
             yield process
         finally:
             process.kill()
-
-
-def wait_until(what: str, holds: Callable[[], object]) -> None:
-    give_up = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < give_up, f"waited {PATIENCE_S:.0f} s until {what}"
-        time.sleep(0.1)
 
 
 def ask_redis(url: str, *words: str) -> str:
@@ -70,7 +63,7 @@ def variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[
     url = f"redis://127.0.0.1:{port}"
     redis = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--dir", str(tmp_path)]
     with running(redis, {}):
-        wait_until("Redis answers", lambda: ask_redis(url, "ping") == "PONG")
+        eventually(lambda: ask_redis(url, "ping") == "PONG", "Redis answers")
         yield {
             **ruby,
             "REDIS_URL": url,
@@ -94,7 +87,7 @@ def test_the_page_is_enough_for_a_new_application(
         variables.update(SCENARIO="none", TICKETING_URL=server.url)
         assert call("ReportJob.perform_async", variables).returncode == 0
         with running(SIDEKIQ, variables):
-            wait_until("the job runs", lambda: "building a report" in capfd.readouterr().out)
+            eventually(lambda: "building a report" in capfd.readouterr().out, "the job runs")
 
 
 def test_two_instances(variables: dict[str, str], tmp_path: Path) -> None:
@@ -111,12 +104,12 @@ def test_three_of_six_jobs_run_at_once(variables: dict[str, str], tmp_path: Path
             SCENARIO="six jobs", TICKETING_URL=server.url, JOB_LOG=str(log), JOB_GATE=str(gate)
         )
         with running(SIDEKIQ, variables), running(SIDEKIQ, variables):
-            wait_until("three jobs wait", lambda: client.inspect("reports").waiter_count == 3)
-            wait_until("three jobs run", lambda: log.read_text().count("\n") == 3)
+            eventually(lambda: client.inspect("reports").waiter_count == 3, "three jobs wait")
+            eventually(lambda: log.read_text().count("\n") == 3, "three jobs run")
             tokens = {int(line.split()[2]) for line in log.read_text().splitlines()}
             assert tokens == {holder.token for holder in client.inspect("reports").holders}
             gate.unlink()
-            wait_until("all jobs have run", lambda: log.read_text().count("end") == 6)
+            eventually(lambda: log.read_text().count("end") == 6, "all jobs have run")
 
 
 def first_retry(variables: Mapping[str, str]) -> dict[str, str]:
@@ -124,7 +117,7 @@ def first_retry(variables: Mapping[str, str]) -> dict[str, str]:
         return ask_redis(variables["REDIS_URL"], "zrange", "retry", "0", "0")
 
     with running(SIDEKIQ, variables):
-        wait_until("the job awaits a retry", retries)
+        eventually(retries, "the job awaits a retry", every_s=0.25)
         job: dict[str, str] = json.loads(retries())
     return job
 
@@ -216,9 +209,9 @@ def test_a_shutdown_releases_the_key_after_the_job(
             SCENARIO="one job", TICKETING_URL=server.url, JOB_LOG=str(log), JOB_GATE=str(gate)
         )
         with running(SIDEKIQ, variables) as sidekiq:
-            wait_until("the job runs", log.exists)
+            eventually(log.exists, "the job runs")
             sidekiq.terminate()
-            wait_until("Sidekiq waits", lambda: "Pausing to allow" in capfd.readouterr().out)
+            eventually(lambda: "Pausing to allow" in capfd.readouterr().out, "Sidekiq waits")
             assert client.inspect("reports").holder_count == 1
             gate.unlink()
             assert sidekiq.wait(PATIENCE_S) == 0

@@ -90,10 +90,12 @@ def check(bug: str, folder: Path) -> None:
     check_ticks(command, folder, SCHEDULE, per_tick=True)
 
 
+@pytest.mark.starts_early
 def test_a_correct_application_passes(tmp_path: Path) -> None:
     check("none", tmp_path)
 
 
+@pytest.mark.starts_early
 @pytest.mark.parametrize(
     ("bug", "fault"),
     [

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import pytest
 from python_apps import blocks, celery_variables, write_modules
 from ticks import Schedule, check_ticks
 
@@ -46,6 +47,7 @@ SUPERVISOR = """
 """
 
 
+@pytest.mark.starts_early
 def test_the_task_runs_once_per_tick(tmp_path: Path) -> None:
     code, count = re.subn(r"(lease=|delay=|_S = )(\d+)0\b", r"\1\2", "".join(blocks("celery")))
     assert count == 4

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import pytest
 from python_apps import PATH
 from ticks import Schedule, check_ticks
 
@@ -17,6 +18,7 @@ echo "end $$" >> "$JOB_LOG"
 """
 
 
+@pytest.mark.starts_early
 def test_the_cron_job_runs_once_per_tick(tmp_path: Path) -> None:
     page = (ROOT / "docs/recipes.md").read_text("utf-8")
     (line,) = re.findall(r"^0 3 \* \* \* (ticketing run .* --) \S+$", page, re.MULTILINE)

@@ -3,22 +3,23 @@
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from builds import Builds, shell
 from pair import PATIENCE_S, Instance, toolchain
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerProcess
 from ticks import Schedule, check_ticks, faults_in
 
 from tools.builds.environments import ROOT
-from tools.trials.quickstart import fresh_clone
 
 # The pages' durations, divided by 5.
 SCALED = {'"0 * * * * *"': '"*/12 * * * * *"', "20_000": "4_000", "120_000": "24_000"}
@@ -62,11 +63,6 @@ cron.schedule("* * * * * *", job, { ...options, maxRandomDelay, distributedLease
 _BLOCK = re.compile(r"((?:[^\n]+\n)+)\n```(\w+)\n(.*?)```\n", re.DOTALL)
 
 
-def shell(script: str, folder: Path) -> None:
-    variables = {**os.environ, **toolchain("javascript")}
-    subprocess.run(["sh", "-ec", script], cwd=folder, env=variables, check=True)
-
-
 def follow(page: str, project: Path) -> list[str]:
     """Do what a page says, and return its last command, which starts the application."""
     text = (ROOT / "docs/frameworks" / f"{page}.md").read_text("utf-8")
@@ -76,7 +72,7 @@ def follow(page: str, project: Path) -> list[str]:
     *steps, (_, _, start) = _BLOCK.findall(text)
     for paragraph, language, code in steps:
         if language == "sh":
-            shell(code, project)
+            shell("javascript", code, project)
             continue
         name = re.findall(r"`([\w.]+\.m[jt]s)`", paragraph)[-1]
         is_job = Path(name).stem == "reports"
@@ -85,17 +81,18 @@ def follow(page: str, project: Path) -> list[str]:
     return shlex.split(start)
 
 
-def install_client(parent: Path) -> Path:
+def install_client(builds: Builds, parent: Path) -> Path:
     """Return an empty folder in which the client was installed as its README says."""
     readme = (ROOT / "clients/js/README.md").read_text("utf-8")
     script = _BLOCK.findall(readme.partition("## Install")[2])[0][2]
-    shell(script, fresh_clone(parent))
-    return parent / "first-lock-js"
+    builds.once("javascript", lambda _: shell("javascript", script, builds.clone()))
+    installed = builds.clone().with_name("first-lock-js")
+    return shutil.copytree(installed, parent / installed.name, symlinks=True)
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> Path:
-    return install_client(tmp_path)
+def project(builds: Builds, tmp_path: Path) -> Path:
+    return install_client(builds, tmp_path)
 
 
 def check(command: list[str], project: Path, schedule: Schedule) -> None:
@@ -103,13 +100,6 @@ def check(command: list[str], project: Path, schedule: Schedule) -> None:
     outputs = check_ticks(command, folder, schedule, cwd=project, variables=toolchain("javascript"))
     assert re.search(r"skipped report\S*: no server answered in 1000 ms", "".join(outputs))
     assert re.search(r"building the report with token \d+", "".join(outputs))
-
-
-def wait_for(what: str, is_so: Callable[[], object]) -> None:
-    give_up = time.monotonic() + PATIENCE_S + 2 * SCHEDULE.period_s
-    while not is_so():
-        assert time.monotonic() < give_up, f"waited in vain for {what}"
-        time.sleep(0.05)
 
 
 def check_late_tick(command: list[str], project: Path) -> None:
@@ -120,25 +110,25 @@ def check_late_tick(command: list[str], project: Path) -> None:
         variables = {**toolchain("javascript"), **files, "TICKETING_URL": server.url}
 
         def start(name: str) -> Instance:
-            instance = Instance(command, project, variables, project / f"{name}.out")
-            stack.callback(instance.kill)
-            return instance
+            return stack.enter_context(
+                Instance(command, project, variables, project / f"{name}.out")
+            )
 
         def runs() -> int:
             return log.read_text().count("end ")
 
         late = start("late")
-        wait_for("the first run", runs)
+        eventually(runs, "the first run", PATIENCE_S)
         time.sleep(SCHEDULE.hold_s + 1)
         late.process.send_signal(signal.SIGSTOP)
         before = runs()
         punctual = start("punctual")
-        wait_for("the other instance's run", lambda: runs() > before)
+        eventually(lambda: runs() > before, "the other instance's run", PATIENCE_S)
         time.sleep(SCHEDULE.hold_s + 1)
         punctual.kill()
         before = runs()
         late.process.send_signal(signal.SIGCONT)
-        wait_for("the paused instance's next run", lambda: runs() > before)
+        eventually(lambda: runs() > before, "the paused instance's next run", PATIENCE_S)
     assert not list(faults_in(log.read_text().splitlines(), SCHEDULE))
     assert re.search(r"skipped report: .* ms late", late.output.read_text())
 
@@ -160,18 +150,24 @@ def check_random_delay(project: Path) -> None:
             assert expected in printed
 
 
+@pytest.mark.starts_early
 def test_nestjs(project: Path) -> None:
     command = follow("nestjs", project)
     check_late_tick(command, project)
     check(command, project, SCHEDULE)
 
 
-def test_node_cron(project: Path) -> None:
+@pytest.mark.starts_early
+def test_node_cron(builds: Builds, project: Path) -> None:
     # Each tick has its own key, so a dead instance's lease excuses no tick.
     check(follow("node-cron", project), project, replace(SCHEDULE, lease_s=0))
     check_random_delay(project)
 
     (project / "typed.mts").write_text(TYPED, "utf-8")
-    tools = "../my-clone/clients/js/node_modules"
+    tools = builds.clone() / "clients/js/node_modules"
     types = f"--typeRoots {tools}/@types --types node --skipLibCheck"
-    shell(f"{tools}/.bin/tsc typed.mts --noEmit --strict --module nodenext {types}", project)
+    shell(
+        "javascript",
+        f"{tools}/.bin/tsc typed.mts --noEmit --strict --module nodenext {types}",
+        project,
+    )

@@ -1,8 +1,10 @@
 """Runs the ShedLock applications of two pages through the scenario, with the pages' durations."""
 
+import re
 from pathlib import Path
 
 import pytest
+from builds import Builds
 from java_apps import QUICK_JVM, build
 from pair import toolchain
 from ticks import Schedule, check_ticks
@@ -24,11 +26,14 @@ try (var log = new java.io.FileOutputStream(System.getenv("JOB_LOG"), true)) {
 """
 
 
+@pytest.mark.starts_early
 @pytest.mark.parametrize("adapter", ["spring-boot", "shedlock"])
-def test_each_tick_runs_once(adapter: str, tmp_path: Path) -> None:
+def test_each_tick_runs_once(builds: Builds, adapter: str, tmp_path: Path) -> None:
     application = tmp_path / "application"
-    command = build(adapter, application, {PAGES_JOB: RECORDED_JOB})
+    command = build(builds, adapter, application, {PAGES_JOB: PAGES_JOB + RECORDED_JOB})
     schedule = Schedule(period_s=10, hold_s=5, lease_s=20)
     variables = {**toolchain("java"), **QUICK_JVM}
-    outputs = check_ticks(command, tmp_path, schedule, cwd=application, variables=variables)
-    assert any("could not acquire report" in output for output in outputs)
+    output = "".join(check_ticks(command, tmp_path, schedule, cwd=application, variables=variables))
+    assert re.search(r"report with token \d+", output)
+    assert "could not acquire report" in output
+    assert "no key prefix" not in output

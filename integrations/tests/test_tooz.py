@@ -15,7 +15,8 @@ import pytest
 import ticketing.sync
 import tooz
 from pair import PATIENCE_S, check_pair
-from python_apps import snippet, wait_until, write_modules
+from python_apps import snippet, write_modules
+from ticketing_conformance.polling import eventually
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, ServerThread, free_ports, make_certificates
 from tooz import coordination
@@ -162,7 +163,7 @@ def test_the_token_the_loss_and_long_names(start: Start, server: ServerThread) -
     assert coordinator.get_lock(name + b"2").acquire(blocking=False)
     assert not coordinator.get_lock(name + b"2").acquire(blocking=False)
     assert coordinator.get_lock(name).break_()
-    wait_until(lambda: not any(reader.is_still_owner() for reader in readers))
+    eventually(lambda: not any(reader.is_still_owner() for reader in readers))
     assert not any(reader.release() for reader in readers)
 
 
@@ -174,7 +175,7 @@ def test_a_reader_enters_again_ahead_of_a_waiting_writer(
     with ThreadPoolExecutor(1) as thread:
         with reader(shared=True):
             writing = thread.submit(writer.acquire, PATIENCE_S)
-            wait_until(lambda: server.counters().waiters_attached)
+            eventually(lambda: server.counters().waiters_attached)
             assert reader.acquire(blocking=False, shared=True)
             assert (reader.release(), reader.is_still_owner()) == (True, True)
         assert writing.result()

@@ -46,6 +46,7 @@ from typing import Any, NoReturn, TypeVar
 
 import pytest
 from pair import PATIENCE_S, Instance
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerProcess, free_ports
 
@@ -212,28 +213,28 @@ class _Trial:
         self.events.append(f"{now:.3f} {event}")
         return now
 
-    def fail(self, why: str) -> NoReturn:
+    def report(self, why: str) -> str:
         shown = [
             ("the scenario", "\n".join(self.events)),
             ("JOB_LOG", self.log.read_text()),
             *((one.name, one.output()) for one in self.hosts),
             ("the server", self.server.log),
         ]
-        raise AssertionError("\n".join([why, *(f"--- {n}\n{text[-3000:]}" for n, text in shown)]))
+        return "\n".join([why, *(f"--- {n}\n{text[-3000:]}" for n, text in shown)])
+
+    def fail(self, why: str) -> NoReturn:
+        raise AssertionError(self.report(why))
 
     def wait_for(self, what: str, find: Callable[[], _Found | None], plus_s: float = 0) -> _Found:
-        give_up = time.monotonic() + PATIENCE_S + plus_s
-        while True:
+        def checked() -> _Found | None:
             for fault in faults_in(self.lines(), self.schedule, self.killed, queued=self.queued):
                 self.fail(fault)
             for one in () if self.per_tick else self.hosts:
                 if one.is_up and one.has_exited():
                     self.fail(f"{one.name} ended with {one.processes[0].process.returncode}")
-            if found := find():
-                return found
-            if time.monotonic() > give_up:
-                self.fail(f"waited {PATIENCE_S + plus_s:.0f} s for {what}")
-            time.sleep(0.05)
+            return find()
+
+        return eventually(checked, lambda: self.report(what), PATIENCE_S + plus_s, every_s=0.05)
 
     def wait_until(self, time_s: float) -> None:
         self.wait_for("the clock", lambda: time.time() >= time_s, time_s - time.time())
