@@ -19,12 +19,6 @@ def daemon() -> Path:
     return local_program(DAEMON)
 
 
-@pytest.fixture(scope="module", params=["ticketing-server", "ticketingd"])
-def native(request: pytest.FixtureRequest) -> Path | None:
-    """Runs a test with each server: None for ticketing-server, and then the path of ticketingd."""
-    return request.getfixturevalue("daemon") if request.param == "ticketingd" else None
-
-
 @pytest.fixture(scope="module")
 def context() -> Iterator[Any]:
     sync_api = pytest.importorskip("playwright.sync_api", reason="playwright is not installed")

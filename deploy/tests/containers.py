@@ -14,14 +14,16 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.client import HTTPConnection
 from pathlib import Path
+from typing import Any
 
 import pytest
+import ticketing.sync
+from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_spec.own_tools import put_on_path
@@ -59,8 +61,6 @@ class Container:
     """Maps the deployment's names, addresses and directories to their local equivalents."""
     log: Path
     http_port: int = 5228
-    program: Path | None = None
-    """The program to run in place of the command's first word."""
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
     def translate(self, text: str) -> str:
@@ -82,7 +82,7 @@ class Container:
 
     def start(self) -> None:
         """Start the server without waiting for it to be ready."""
-        program = self.program or local_program(self.command[0])
+        program = local_program(self.command[0])
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [str(program), *map(self.translate, self.command[1:])],
@@ -105,13 +105,13 @@ class Container:
 
     def wait(self, path: str) -> None:
         """Poll the HTTP endpoint at `path` until it reports success."""
-        give_up_s = time.monotonic() + START_TIMEOUT_S
-        while self.status(path) != 200:
+
+        def is_up() -> bool:
             assert self.process is not None
-            text = f"{self.name}:\n{self.log.read_text()}"
-            assert self.process.poll() is None, text
-            assert time.monotonic() < give_up_s, text
-            time.sleep(0.05)
+            assert self.process.poll() is None, f"{self.name}:\n{self.log.read_text()}"
+            return self.status(path) == 200
+
+        eventually(is_up, self.log.read_text, every_s=0.05)
 
     def stop(self) -> None:
         """Stop the server with SIGTERM, as service managers do, and wait for it to exit."""
@@ -135,6 +135,15 @@ def running(containers: Sequence[Container], ready: str = "/readyz") -> Iterator
     finally:
         for container in containers:
             container.stop()
+
+
+def expect_lock(url: str, secret: str, **options: Any) -> None:
+    """Take a key, and release it."""
+    with (
+        ticketing.sync.connect(url, secret=secret, **options) as client,
+        client.acquire("orders/42", wait_timeout=START_TIMEOUT_S) as ticket,
+    ):
+        assert ticket.token > 0
 
 
 def is_granted(url: str, secret: str, key: str) -> bool:

@@ -8,8 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 import pytest
-import ticketing.sync
-from containers import START_TIMEOUT_S, loopback_addresses, running
+from containers import START_TIMEOUT_S, expect_lock, loopback_addresses, running
 from manifests import CHART, EXISTING, Document, api_server, helm, nodes_of, of_kind, parse, render
 from ticketing_server.settings.values import parse_addresses
 from ticketing_server.testing import ServerProcess, free_ports
@@ -125,8 +124,7 @@ def test_pods_listen_on_ipv4_and_ipv6() -> None:
     listen = found["TICKETING_LISTEN"].replace("5225", str(port))
     with ServerProcess(SECRET, listen=listen, restart_grace="0"):
         for host in ("127.0.0.1", "[::1]"):
-            with ticketing.sync.connect(f"ticketing://{host}:{port}", secret=SECRET) as client:
-                client.acquire("orders/42").release()
+            expect_lock(f"ticketing://{host}:{port}", SECRET)
 
 
 def test_pods_start_on_a_kernel_without_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -173,5 +171,4 @@ def test_clients_outside_find_the_leader(is_reachable: bool, tmp_path: Path) -> 
         for first in range(3):
             hosts = [addresses[first]] if is_reachable else addresses[first:] + addresses[:first]
             url = f"ticketing://{','.join(f'{host}:5225' for host in hosts)}"
-            with ticketing.sync.connect(url, secret=SECRET, connect_for=START_TIMEOUT_S) as client:
-                client.acquire("orders/42").release()
+            expect_lock(url, SECRET, connect_for=START_TIMEOUT_S)

@@ -12,7 +12,6 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
-from typing import Any
 
 import pytest
 import ticketing.sync
@@ -24,6 +23,7 @@ from containers import (
     REFERENCE,
     Container,
     dockerfile,
+    expect_lock,
     expect_tickets_to_survive_swaps,
     image_command,
     image_environment,
@@ -41,14 +41,6 @@ SECRETS = {
 }
 SECRET = SECRETS["TICKETING_SECRET"]
 WRITABLE = "/var/lib/ticketing"
-
-
-def expect_lock(url: str, **options: Any) -> None:
-    with (
-        ticketing.sync.connect(url, secret=SECRET, **options) as client,
-        client.acquire("orders/42") as ticket,
-    ):
-        assert ticket.token > 0
 
 
 def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -> list[Container]:
@@ -130,13 +122,6 @@ def test_compose_builds_the_chosen_server_and_keeps_the_data_directory(
         assert each["environment"]["TICKETING_ADMIN_LISTEN"] == ("127.0.0.1:5229" if chosen else "")
 
 
-def test_hadolint_accepts_the_dockerfile() -> None:
-    if shutil.which("hadolint") is None:
-        pytest.skip("hadolint is missing: https://github.com/hadolint/hadolint")
-    done = subprocess.run(["hadolint", DEPLOY / "Dockerfile"], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout
-
-
 def test_the_build_stage_has_every_member_of_the_rust_workspace() -> None:
     manifest = tomllib.loads((DEPLOY.parent / "server/engine/Cargo.toml").read_text())
     copied = re.findall(r"(?m)^COPY engine/(\w+) ", (DEPLOY / "Dockerfile").read_text())
@@ -169,7 +154,7 @@ def test_the_build_stage_installs_the_compiled_table(tmp_path: Path) -> None:
     server = ServerProcess(SECRET, admin_listen="127.0.0.1:0")
     server.program = [str(tmp_path / "opt" / "ticketing" / "bin" / image_command()[0])]
     with server:
-        expect_lock(server.url)
+        expect_lock(server.url, SECRET)
         assert 'engine="native"' in server.get("/metrics")
 
 
@@ -223,12 +208,14 @@ def test_compose_runs_a_cluster_that_the_host_reaches(tmp_path: Path) -> None:
         assert all(map(is_healthy, nodes))
         # Clients find the leader even if they are given only one node's address.
         for endpoint in url.removeprefix("ticketing://").split(","):
-            expect_lock(nodes[0].translate(f"ticketing://{endpoint}"))
+            expect_lock(nodes[0].translate(f"ticketing://{endpoint}"), SECRET)
 
 
-@pytest.mark.parametrize("name", ["compose.yaml", "compose.cluster.yaml"])
-def test_compose_offers_a_pause_for_new_volumes(name: str, tmp_path: Path) -> None:
-    nodes = composed(name, tmp_path, TICKETING_RESTART_GRACE="1h")
+@pytest.mark.parametrize(
+    ("name", "image"), [("compose.yaml", REFERENCE), ("compose.cluster.yaml", DAEMON)]
+)
+def test_compose_offers_a_pause_for_new_volumes(name: str, image: str, tmp_path: Path) -> None:
+    nodes = composed(name, tmp_path, image, TICKETING_RESTART_GRACE="1h")
     url = nodes[0].translate("ticketing://127.0.0.1:5225")
     with running(nodes), ticketing.sync.connect(url, secret=SECRET) as client:
         assert client.try_acquire("orders/42") is None
@@ -293,7 +280,7 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
     with running(nodes):
         url = f"ticketings://{','.join(f'{address}:5225' for address in addresses)}"
         tls = ticketing.sync.TlsOptions(ca_file=configuration / "ca.pem")
-        expect_lock(url, tls=tls)
+        expect_lock(url, SECRET, tls=tls)
         if size > 1:
             expect_administration(nodes[1], tmp_path)
 

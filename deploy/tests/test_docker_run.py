@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-import ticketing.sync
 from containers import (
     DAEMON,
     DEPLOY,
     Container,
+    expect_lock,
     image_command,
     image_environment,
     loopback_addresses,
@@ -36,10 +36,6 @@ def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
         tmp_path / "log",
     )
     port = re.findall(r"--publish \S+:(\d+)", command)[0]
-    with (
-        running([container]),
-        ticketing.sync.connect(f"ticketing://{address}:{port}", secret=secret) as client,
-        client.acquire("orders/42", wait_timeout=30) as ticket,
-    ):
-        assert ticket.token > 0
+    with running([container]):
+        expect_lock(f"ticketing://{address}:{port}", secret)
     assert (tmp_path / "data").is_dir()

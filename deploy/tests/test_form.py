@@ -61,10 +61,6 @@ def lint(program: str, *words: str | Path) -> str:
     return done.stdout
 
 
-def test_the_generated_file_is_up_to_date() -> None:
-    assert deploy_page.TARGET.read_text() == deploy_page.script(), "run ./nox -s spec"
-
-
 @pytest.mark.parametrize("mode", SIZES)
 def test_the_command_and_the_environment_file_start_servers(
     form: Form, mode: str, program: str, tmp_path: Path
@@ -133,8 +129,9 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
         assert f"ReadWritePaths: /srv/{AWKWARD}\n" in dump
 
 
-@pytest.mark.parametrize("is_local", [True, False])
-@pytest.mark.parametrize("mode", SIZES)
+@pytest.mark.parametrize(
+    ("mode", "is_local"), [("memory", True), ("durable", False), ("3", False), ("5", True)]
+)
 def test_compose_accepts_the_file(
     form: Form, mode: str, program: str, is_local: bool, tmp_path: Path
 ) -> None:

@@ -19,6 +19,7 @@ from containers import (
     DAEMON,
     REFERENCE,
     Container,
+    expect_lock,
     expect_tickets_to_survive_swaps,
     loopback_addresses,
     running,
@@ -40,14 +41,6 @@ from manifests import (
 from ticketing_server import certificates
 
 SECRETS = {"clients": "what-the-clients-of-a-test-know", "nodes": "what-the-nodes-of-a-test-know"}
-
-
-def expect_lock(url: str, secret: str, **options: Any) -> None:
-    with (
-        ticketing.sync.connect(url, secret=secret, **options) as client,
-        client.acquire("orders/42") as ticket,
-    ):
-        assert ticket.token > 0
 
 
 def test_the_manifest_is_what_the_chart_renders() -> None:

@@ -7,20 +7,23 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack
-from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import pytest
 import ticketing.sync
 import yaml
-from containers import DEPLOY
+from containers import DEPLOY, IMAGES, local_program
 from prometheus_client.parser import text_string_to_metric_families
-from ticketing_server.testing import LEADER_TIMEOUT_S, ServerProcess, free_ports, make_certificates
+from ticketing_conformance.polling import eventually
+from ticketing_server.testing import (
+    ClusterProcesses,
+    ServerProcess,
+    make_certificates,
+)
 
+pytestmark = pytest.mark.xdist_group("monitoring")
 MONITORING = DEPLOY / "monitoring"
 METRIC = re.compile(r"\b((?:ticketing|process)_\w+)(?:\{([^}]*)\})?")
 MATCHER = re.compile(r'(\w+)(=~?)"([^"]*)"')
@@ -45,50 +48,34 @@ def panels() -> Iterator[tuple[str, str]]:
             yield panel["title"], target["expr"]
 
 
-def scrape(server: ServerProcess) -> Exported:
-    """Return the labels of all samples, grouped by sample name."""
-    with urlopen(f"{server.http_url}/metrics", timeout=10) as page:
-        families = text_string_to_metric_families(page.read().decode())
-    found: Exported = {}
-    for sample in (sample for family in families for sample in family.samples):
-        found.setdefault(sample.name, []).append(sample.labels)
-    return found
-
-
-def add(exported: Exported, more: Exported) -> None:
-    for name, labels in more.items():
-        exported.setdefault(name, []).extend(labels)
-
-
-@pytest.fixture(scope="module")
-def exported(native: Path | None, tmp_path_factory: pytest.TempPathFactory) -> Exported:
+@pytest.fixture(scope="module", params=IMAGES)
+def exported(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Exported:
     """Return the metrics of servers on which nothing has gone wrong yet.
 
     Prometheus misses the first increase of a series that appears only with that increase.
     """
     folder = tmp_path_factory.mktemp("servers")
     made = make_certificates(folder)
-    ports = iter(free_ports(6))
-    nodes = ",".join(f"127.0.0.1:{next(ports)}/127.0.0.1:{next(ports)}" for _ in range(3))
-    servers = [ServerProcess(tls_cert=str(made.server_cert), tls_key=str(made.server_key))]
-    for slot in "012":
-        servers.append(ServerProcess(cluster=nodes, slot=slot, data_dir=str(folder / slot)))
+    single = ServerProcess(tls_cert=str(made.server_cert), tls_key=str(made.server_key))
+    servers = [single, *ClusterProcesses(folder).nodes]
+    # Only a leader exports the first, and the second takes a few seconds to measure.
+    late = {"ticketing_raft_peer_lag_entries", "ticketing_raft_peer_round_trip_seconds"}
     found: Exported = {}
+
+    def scrape() -> bool:
+        for server in servers:
+            for family in text_string_to_metric_families(server.get("/metrics")):
+                for sample in family.samples:
+                    found.setdefault(sample.name, []).append(sample.labels)
+        return late <= found.keys()
+
     with ExitStack() as stack:
         for server in servers:
-            if native:
-                server.program = [str(native)]
+            server.program = [str(local_program(request.param))]
             stack.enter_context(server)
         tls = ticketing.sync.TlsOptions(ca_file=made.ca)
-        stack.enter_context(ticketing.sync.connect(servers[0].url, tls=tls))
-        give_up_s = time.monotonic() + LEADER_TIMEOUT_S
-        # Only a leader exports the first, and the second takes a few seconds to measure.
-        late = {"ticketing_raft_peer_lag_entries", "ticketing_raft_peer_round_trip_seconds"}
-        while not late <= found.keys():
-            assert time.monotonic() < give_up_s, "the cluster has no leader"
-            time.sleep(0.1)
-            for server in servers:
-                add(found, scrape(server))
+        stack.enter_context(ticketing.sync.connect(single.url, tls=tls))
+        eventually(scrape, "a leader has measured its round trips", every_s=0.5)
     return found
 
 

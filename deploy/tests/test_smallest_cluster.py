@@ -6,8 +6,9 @@ import json
 from pathlib import Path
 from urllib.request import urlopen
 
+import pytest
 import ticketing.sync
-from containers import START_TIMEOUT_S, Container, loopback_addresses, running
+from containers import DAEMON, IMAGES, START_TIMEOUT_S, Container, loopback_addresses, running
 
 BASIC_SERVER = (
     "import sys; sys.modules['grpc'] = None;"
@@ -16,8 +17,9 @@ BASIC_SERVER = (
 """Python code that starts a server as if the `admin` extra weren't installed."""
 
 
+@pytest.mark.parametrize("program", IMAGES)
 def test_the_smallest_cluster_needs_no_extra_and_survives_its_leader(
-    native: Path | None, tmp_path: Path
+    program: str, tmp_path: Path
 ) -> None:
     variables = {
         "TICKETING_SECRET": "what-clients-know",
@@ -25,13 +27,12 @@ def test_the_smallest_cluster_needs_no_extra_and_survives_its_leader(
         "TICKETING_CLUSTER": ",".join(f"127.0.0.1:600{n}/127.0.0.1:500{n}" for n in range(3)),
     }
     (address,) = loopback_addresses(1)
-    start = ["ticketingd"] if native else ["python", "-c", BASIC_SERVER]
+    start = [DAEMON] if program == DAEMON else ["python", "-c", BASIC_SERVER]
     nodes = [
         Container(
             name=f"node{slot}",
             address=address,
             command=[*start, f"--slot={slot}", f"--data-dir={tmp_path / str(slot)}"],
-            program=native,
             environment=variables | {"TICKETING_HTTP_LISTEN": f"127.0.0.1:700{slot}"},
             replaced={"127.0.0.1": address},
             log=tmp_path / f"{slot}.log",
