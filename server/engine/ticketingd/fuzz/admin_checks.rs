@@ -57,17 +57,10 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
 fn call(request: Request, log: Logger) -> Response {
     let mut core = MemoryDispatcher::new(Limits::default(), Vec::new(), log.clone(), 0, 0);
     add_client(&mut core);
-    let (mut call, mut is_stop_asked) = (Call::new(request), false);
+    let (mut call, is_stop_asked) = (Call::new(request), &mut false);
     for _ in 0..STEPS_MAX {
         core.end_turn(0);
-        let mut host = Host {
-            core: &mut core,
-            log: &log,
-            now: 0,
-            uptime_ns: 0,
-            loop_lag_ns: 0,
-            is_stop_asked: &mut is_stop_asked,
-        };
+        let mut host = Host { core: &mut core, log: &log, now: 0, uptime_ns: 0, loop_lag_ns: 0, is_stop_asked };
         if let Progress::Done(response) = call.step(&mut host) {
             return response;
         }
