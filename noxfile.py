@@ -126,7 +126,7 @@ def conformance_native(session: nox.Session) -> None:
 def sim(session: nox.Session) -> None:
     """Run the cluster simulator. `-- --help` lists the options, such as `--seed`."""
     table = "checked" if any(word.startswith("--engine") for word in session.posargs) else ""
-    node = any(word.startswith(("--node", "--lockstep")) for word in session.posargs)
+    node = any(word.startswith(("--node", "--lockstep", "--in-turn")) for word in session.posargs)
     run(
         session,
         "-m",

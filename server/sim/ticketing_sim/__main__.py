@@ -1,4 +1,4 @@
-"""Runs the simulator, using the same seeds as CI by default."""
+"""Runs the simulator."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from ticketing_sim import bugs, seeds
 from ticketing_sim.runs import (
     SECONDS,
     Outcome,
+    in_turn,
     missing,
     play,
     play_all,
@@ -57,6 +58,11 @@ def main(arguments: list[str]) -> int:
         "--lockstep", action="store_true", help="compare each Python Raft core with a Rust core"
     )
     parser.add_argument(
+        "--in-turn",
+        action="store_true",
+        help="run the seeds in turn with --lockstep, --node native and --node mixed",
+    )
+    parser.add_argument(
         "--size",
         type=int,
         action="append",
@@ -68,19 +74,21 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--bug", help="with --bugs: only this bug")
     chosen = parser.parse_args(arguments)
     variant = Variant(chosen.engine, chosen.node, chosen.lockstep)
+    if chosen.in_turn and (variant.options() or chosen.bugs or chosen.seed is not None):
+        parser.error("--in-turn works without --engine, --node, --lockstep, --bugs and --seed")
     if chosen.bugs and variant not in _BUG_MODES:
         parser.error(
             f"--bugs works alone, with --lockstep or with --node native (got{variant.options()})"
         )
     if variant.engine != "python" and find_spec("ticketing_engine") is None:
         parser.error(f"--engine {variant.engine} needs the package in server/engine")
-    if variant.needs_rust_node and find_spec("ticketing_native") is None:
-        parser.error("--node and --lockstep need the Rust node; install Rust, and use ./nox -s sim")
+    if (variant.needs_rust_node or chosen.in_turn) and find_spec("ticketing_native") is None:
+        parser.error("these options need the Rust node; install Rust, and use ./nox -s sim")
     if chosen.bugs:
         return bugs.find_all(chosen.share, chosen.bug, _BUG_MODES[variant])
     if chosen.seed is not None:
         return _one(chosen.seed, chosen.simulated, chosen.trace, variant)
-    chosen_seeds = seeds.of_ci()
+    chosen_seeds = seeds.by_default()
     if chosen.seconds is not None:
         chosen_seeds = seeds.until(time.monotonic() + chosen.seconds, seeds.of_chance())
     elif chosen.random is not None:
@@ -89,11 +97,12 @@ def main(arguments: list[str]) -> int:
         chosen_seeds = iter(range(chosen.first, chosen.first + chosen.seeds))
     if chosen.size:
         chosen_seeds = (seed for seed in chosen_seeds if size_of(seed) in chosen.size)
-    is_ci = chosen.seconds is chosen.random is chosen.seeds is chosen.size is None
-    if is_ci and variant.node != "python":
+    is_default = chosen.seconds is chosen.random is chosen.seeds is chosen.size is None
+    if is_default and variant.node != "python":
         # Memory mode has no Rust node, so its events would prove nothing.
         chosen_seeds = filter(size_of, chosen_seeds)
-    return _several(chosen_seeds, chosen.simulated, variant, must_be_rare=is_ci)
+    runs = in_turn(chosen_seeds) if chosen.in_turn else ((it, variant) for it in chosen_seeds)
+    return _several(runs, chosen.simulated, must_be_rare=is_default)
 
 
 def _one(seed: int, simulated: float, path: str | None, variant: Variant) -> int:
@@ -109,20 +118,20 @@ def _one(seed: int, simulated: float, path: str | None, variant: Variant) -> int
     return bool(outcome.failure)
 
 
-def _several(
-    numbers: Iterator[int], simulated: float, variant: Variant, *, must_be_rare: bool
-) -> int:
+def _several(runs: Iterator[tuple[int, Variant]], simulated: float, *, must_be_rare: bool) -> int:
     outcomes: list[Outcome] = []
     failed = 0
-    for outcome in play_all(numbers, simulated, variant):
+    for outcome in play_all(runs, simulated):
         outcomes.append(outcome)
         if outcome.failure:
             failed += 1
             print(f"seed {outcome.seed}: {outcome.failure}")
-            print(f"  again: {replay_command(outcome.seed, simulated, variant)}", flush=True)
+            again = replay_command(outcome.seed, simulated, outcome.variant)
+            print(f"  again: {again}", flush=True)
             print(f"  once it is fixed, add {outcome.seed} to KEPT in {seeds.__file__}")
     report(outcomes)
-    absent = missing(outcomes, variant) if must_be_rare else []
+    variants = {outcome.variant for outcome in outcomes if must_be_rare}
+    absent = sorted({name for variant in variants for name in missing(outcomes, variant)})
     if absent:
         print(f"never happened: {', '.join(absent)}")
     return bool(failed or absent)

@@ -16,8 +16,9 @@ from typing import TextIO
 
 from ticketing_sim.difference import Difference
 from ticketing_sim.schedule import Broken
-from ticketing_sim.variant import PYTHON_ONLY, Variant
-from ticketing_sim.world import World
+from ticketing_sim.seeds import KEPT
+from ticketing_sim.variant import KINDS, PYTHON_ONLY, Variant
+from ticketing_sim.world import World, size_of
 
 SECONDS = 60.0
 """The default run length for each seed, in simulated seconds."""
@@ -39,7 +40,7 @@ RARE = (
     "disaster: the successor only grows", "node stopped-replaced", "node stopped-gave-way",
     "trial: all slow", "all links slow",
 )  # fmt: skip
-"""Events that must happen at least once in every CI run."""
+"""Events that must happen at least once with the default seeds."""
 NOT_IN_RUST = ("version 3 granted", "version 3 undecided")
 """The events of `RARE` that a seed with Rust nodes can't have, because they lack version 3."""
 ONLY_IN_RUST = ("entries read after a start", "entry read for a peer", "snapshot rebuilt in Rust")
@@ -59,6 +60,7 @@ class Outcome:
     simulated_s: float = 0.0
     cpu_s: float = 0.0
     counters: Counter[str] = field(default_factory=Counter)
+    variant: Variant = PYTHON_ONLY
 
     @property
     def is_crash(self) -> bool:
@@ -89,7 +91,7 @@ def play(
             trace.write("".join(traceback.format_exception(error)))
     return Outcome(
         seed, failure, world.schedule.digest, world.schedule.events, world.applied,
-        world.schedule.now_ns / 1e9, time.process_time() - began_s, world.counters,
+        world.schedule.now_ns / 1e9, time.process_time() - began_s, world.counters, variant,
     )  # fmt: skip
 
 
@@ -105,16 +107,22 @@ def _end_with_parent() -> None:
     Thread(target=watch, daemon=True).start()
 
 
-def play_all(
-    seeds: Iterable[int], seconds: float = SECONDS, variant: Variant = PYTHON_ONLY
-) -> Iterator[Outcome]:
-    """Run simulations in parallel, one per seed, and yield each outcome when it is ready."""
+def in_turn(seeds: Iterable[int]) -> Iterator[tuple[int, Variant]]:
+    """Give each seed one kind of node. A seed that has once found a bug gets every kind."""
+    for seed in seeds:
+        kinds = KINDS if seed in KEPT else [KINDS[seed % len(KINDS)]]
+        # Memory mode has no node.
+        yield from ((seed, kind) for kind in (kinds if size_of(seed) else [PYTHON_ONLY]))
+
+
+def play_all(runs: Iterable[tuple[int, Variant]], seconds: float = SECONDS) -> Iterator[Outcome]:
+    """Run each seed with its variant, in parallel, and yield each outcome when it is ready."""
     cores = os.cpu_count() or 1
-    seeds = iter(seeds)
+    runs = iter(runs)
     with ProcessPoolExecutor(cores, get_context("spawn"), _end_with_parent) as pool:
         running: set[Future[Outcome]] = set()
         while True:
-            for seed in islice(seeds, 2 * cores - len(running)):
+            for seed, variant in islice(runs, 2 * cores - len(running)):
                 running.add(pool.submit(play, seed, seconds, None, variant))
             if not running:
                 return

@@ -16,12 +16,12 @@ from random import Random, SystemRandom
 import ticketing_server
 
 FIXED = 208
-"""CI runs all seeds below this number.
+"""The default seeds include all below this number.
 
 Together, they are known to trigger every event in `runs.RARE`.
 """
 DRAWN = 52
-"""The number of additional seeds that CI derives from a hash of the source code."""
+"""The number of further default seeds, which are derived from a hash of the source code."""
 _KEPT_PLAIN = (
     28535462,  # a member with the cluster id but no log never learned that the cluster exists
     2119455962,  # the same bug
@@ -71,8 +71,8 @@ def of_chance() -> Iterator[int]:
     return _draw(SystemRandom())
 
 
-def of_ci() -> Iterator[int]:
-    """Yield all seeds that CI runs."""
+def by_default() -> Iterator[int]:
+    """Yield the seeds of `./nox -s sim` and `./nox -s full`."""
     yield from range(FIXED)
     yield from KEPT
     yield from islice(of_source(), DRAWN)

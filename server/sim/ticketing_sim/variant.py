@@ -45,3 +45,5 @@ class Variant(NamedTuple):
 
 
 PYTHON_ONLY = Variant()
+KINDS = (Variant(lockstep=True), Variant(node="native"), Variant(node="mixed"))
+"""The variants of `--in-turn`."""

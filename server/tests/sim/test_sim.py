@@ -23,14 +23,15 @@ from ticketing_sim.runs import (
     ONLY_IN_RUST,
     RARE,
     Outcome,
+    in_turn,
     missing,
     play,
     replay_command,
 )
 from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
 from ticketing_sim.seeding import Patch, Stale, check
-from ticketing_sim.variant import Variant
-from ticketing_sim.world import SIZES, World
+from ticketing_sim.variant import KINDS, Variant
+from ticketing_sim.world import SIZES, World, size_of
 
 from tests.patience import WAIT_S as PATIENCE_S
 
@@ -75,11 +76,19 @@ def test_failing_seed_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
     assert replay_command(1, 8.0) == "./nox -s sim -- --seed 1 --simulated 8"
 
 
-def test_ci_runs_seeds_that_failed_once_and_others_after_each_change() -> None:
-    chosen = list(seeds.of_ci())
-    assert chosen == list(seeds.of_ci())
+def test_the_default_has_seeds_that_failed_once_and_others_after_each_change() -> None:
+    chosen = list(seeds.by_default())
+    assert chosen == list(seeds.by_default())
     assert set(seeds.KEPT) < set(chosen)
     assert len(set(chosen)) == seeds.FIXED + len(seeds.KEPT) + seeds.DRAWN
+
+
+def test_in_turn_each_kind_of_node_meets_each_size_and_each_kept_seed() -> None:
+    runs = list(in_turn(range(24)))
+    assert [seed for seed, _ in runs] == list(range(24))
+    met = {(size_of(seed), kind) for seed, kind in runs}
+    assert met > {(size, kind) for size in (1, 3, 5) for kind in KINDS}
+    assert tuple(kind for _, kind in in_turn(seeds.KEPT[:1])) == KINDS
 
 
 def test_random_seeds_are_others_each_time(capsys: pytest.CaptureFixture[str]) -> None:
