@@ -11,9 +11,10 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
-from importlib.metadata import PackageNotFoundError, version
+from importlib.util import find_spec
 from pathlib import Path
 
+from ticketing_server import __version__
 from ticketing_server.testing import ServerProcess
 
 from measure import release_build
@@ -44,11 +45,8 @@ class Running:
 
 
 def compiled_table_version() -> str:
-    """Return the version of the compiled lock table, or "" if it isn't installed."""
-    try:
-        return version("ticketing-engine")
-    except PackageNotFoundError:
-        return ""
+    """Return the version of this clone's compiled table, or "" if it isn't built."""
+    return __version__ if find_spec("ticketing_engine") else ""
 
 
 @contextmanager

@@ -306,3 +306,11 @@ def test_selecting(folder):
     code, output = folder.run("--only", "cobol")
     assert code == 2
     assert "--only must be one of fake" in output
+
+
+def test_the_build_can_be_left_out(folder):
+    folder.cases(PASSES)
+    with (folder.path / "adapters.toml").open("a") as entries:
+        entries.write('build = [["false"]]\n')
+    assert "the build failed" in folder.run("-n0")[1]
+    assert folder.run("-n0", "--no-build")[0] == 0

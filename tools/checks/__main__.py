@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import compileall
+import os
 import sys
 from collections.abc import Sequence
 
 from ticketing_conformance.share import names_in, share_of
 
-from tools.builds.environments import ROOT, WORK
-from tools.checks.levels import LEVELS, TYPED, parts_of
-from tools.checks.parts import after_build
+from tools.builds.environments import WORK
+from tools.checks.levels import LEVELS, parts_of
 from tools.checks.runner import Part, Runner
 
 SLOW_LEVELS = ("ci", "full", "before-release")
@@ -61,10 +60,9 @@ def main(arguments: list[str]) -> int:
     if options.list:
         print(*(part.name for part in parts), sep="\n")
         return 0
-    # With PYTHONDONTWRITEBYTECODE, each of a thousand servers would compile its modules again.
-    for sources in TYPED:
-        compileall.compile_dir(ROOT / sources, quiet=2)
-    return Runner(WORK / "logs", options.level).run(after_build(parts))
+    # Otherwise each of a thousand servers and each worker would compile its modules again.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    return Runner(WORK / "logs", options.level).run(parts)
 
 
 if __name__ == "__main__":

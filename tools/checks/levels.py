@@ -2,32 +2,36 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator, Sequence
+from shutil import which
 
 from tools.builds.environments import ROOT
 from tools.builds.released import COMMITS
 from tools.builds.toolchains import PYTHONS
+from tools.checks import samples
 from tools.checks.parts import (
     CLIENTS,
-    DAEMON,
-    ENGINE,
+    ON_TICKETINGD,
+    WORKSPACE,
     alone,
+    background,
     building,
-    compatibility,
     each,
     exit_hook,
     generated,
     harness,
     pytest,
     pytest_in_turn,
+    released_clients,
+    released_servers,
     run,
     server_suite,
     sim,
     sweep,
-    with_daemon,
+    with_adapters,
     with_rust_node,
     with_table,
+    with_ticketingd,
 )
 from tools.checks.runner import CORES, SLOTS, Part
 from tools.checks.tasks import task_parts
@@ -50,45 +54,15 @@ INSTALLS = (
     "docs/tests/test_snippets.py::test_the_servers_install_as_their_pages_say",
 )
 """The tests that build the servers from nothing, as a new user does."""
-CLIENT_SUITES = each("--suite", ("identity", "mixed", "behaviour", "faults", "hostile"))
+CLIENT_SUITES = each("--suite", ("behaviour", "faults", "hostile"))
 TSC = "spec/tools/node_modules/.bin/tsc"
-ON_DAEMON = f"--daemon={DAEMON}"
-LOCKSTEP, BOTH_TABLES = ("--lockstep", "--engine=mixed") if shutil.which("cargo") else ("", "")
-CI_DAEMON_CASES = (
-    "behaviour/extend",
-    "behaviour/lease-ends-and-hands-on",
-    "behaviour/waiter-keeps-its-place",
-    "behaviour/wrong-secret",
-    "behaviour/mtls",
-)
-CI_CLUSTER_CASES = ("cluster/a-queue-over-a-kill", "cluster/held-back-waiters")
-CI_MIXED_CLUSTER = "--leader=native --case=cluster/clients-find-the-leader"
-"""It kills a native leader, whose Python followers must then have all tickets."""
-CI_RUST_SEEDS = ("--node=native --first=57 --seeds=3", "--node=mixed --first=65 --seeds=3")
-"""Each has a durable server, and clusters of three and five nodes."""
-CI_SWEEP_CASES = (
-    "ticketingd/start/mkdir/directory/1/ENOSPC/once",
-    "ticketingd/start/open/any/1/EMFILE/for-good",
-    "ticketingd/start/thread/any/3/EAGAIN/for-good",
-    "ticketingd/grant/accept/any/1/EMFILE/for-good",
-    "ticketingd/grant/sync/wal-N/2/EIO/once",
-    "ticketingd/grant/write/wal-N/1/ENOSPC/once",
-    "ticketingd/segment/open/any/1/EMFILE/for-good",
-    "ticketingd/segment/rename/spare/1/ENOSPC/for-good",
-    "ticketingd/segment/write/spare/2/ENOSPC/for-good",
-    "ticketingd/restart/read/wal-N/1/EIO/once",
-    "ticketingd/snapshot/sync/snapshot-N.tmp/1/ENOSPC/for-good",
-    "ticketingd/replay/open/wal-N/1/EMFILE/for-good",
-    "ticketing-server/grant/sync/wal-N/2/EIO/once",
-    "ticketing-server/segment/rename/spare/1/ENOSPC/for-good",
-)
-"""None has a cluster, and each fails a call that its step makes whatever the timing."""
+WITH_RUST, IN_TURN = ("--lockstep --engine=mixed", "--in-turn") if which("cargo") else ("", "")
 
 
 def tests() -> Iterator[Part]:
     """The unit, model and scenario tests of both servers and every client."""
     yield from _python_packages("tests", "'not slow'")
-    line = f"cargo test {ENGINE} --locked --profile=checked -pticketing-table -pticketing-node"
+    line = f"cargo test {WORKSPACE} --locked --profile=checked -pticketing-table -pticketing-node"
     yield run("tests/ticketingd", f"{line} -pticketingd", needs="cargo", has_tests=True)
     yield from task_parts("tests")
 
@@ -98,36 +72,36 @@ def ci() -> Iterator[Part]:
     # Each worker starts its own adapters, which is most of the work in a short run.
     yield harness("conformance/bytes", f"-n{SLOTS} --suite=vectors --suite=identity --suite=mixed")
     yield from _servers()
-    yield harness("conformance/share", f"{ON_DAEMON} -n{SLOTS} {each('--case', CI_DAEMON_CASES)}")
-    yield sweep("sweep/few", each("--case", CI_SWEEP_CASES))
+    yield with_table(server_suite("conformance/compiled"))
+    yield harness("conformance/share", f"{ON_TICKETINGD} {_cases(samples.CI_CLIENT_CASES, CORES)}")
+    yield sweep("sweep/few", each("--case", samples.CI_SWEEP_CASES))
     yield from _sources()
-    yield with_table(sim("sim/few", f"--seeds=8 {BOTH_TABLES} {LOCKSTEP}"))
-    yield sim("sim/few-in-rust", *CI_RUST_SEEDS, needs="cargo")
-    yield alone(harness("cluster/few", each("--case", CI_CLUSTER_CASES)))
-    yield alone(harness("cluster/one-mixed", f"{ON_DAEMON} {CI_MIXED_CLUSTER}"))
+    yield with_table(sim("sim/few", f"--seeds=8 {WITH_RUST}"))
+    yield sim("sim/few-in-rust", *samples.CI_RUST_SEEDS, needs="cargo")
+    yield alone(harness("cluster/few", each("--case", samples.CI_CLUSTER_CASES)))
+    yield alone(harness("cluster/one-mixed", f"{ON_TICKETINGD} {samples.CI_MIXED_CLUSTER}"))
 
 
 def full() -> Iterator[Part]:
     """Every case and test of today's code, and its agreement with the newest release."""
     yield alone(harness("conformance/all"))
-    yield alone(harness("cluster/all", "--suite=cluster"))
-    cluster, clients = f"{ON_DAEMON} --suite=cluster", f"{ON_DAEMON} --with-server {CLIENT_SUITES}"
-    yield alone(harness("cluster/native", cluster))
-    # Each case has now run with each kind of leader, so it needs only one mixed cluster.
-    yield alone(harness("cluster/native-leads", f"{cluster} --leader=native --share=1/2"))
-    yield alone(harness("cluster/python-leads", f"{cluster} --leader=python --share=2/2"))
-    yield alone(harness("conformance/ticketingd-clients", clients))
-    # The runbooks mostly wait for timeouts and alerts, so they take more workers than slots.
-    yield pytest("slow/runbooks", " ".join(RUNBOOKS), workers=SLOTS)
-    yield building(pytest("slow/integrations", "integrations/tests"))
+    cluster = f"{ON_TICKETINGD} --suite=cluster"
+    yield alone(harness("cluster/ticketingd", f"{cluster} -n3 --dist=worksteal"))
+    yield alone(harness("cluster/python", _cases(samples.CLUSTER_CASES_IN_PYTHON, 2)))
+    yield alone(harness("cluster/ticketingd-leads", f"{cluster} --leader=native --share=3/10"))
+    yield alone(harness("cluster/python-leads", f"{cluster} --leader=python --share=7/10"))
+    # These mostly wait for timeouts, alerts and ticks, so they take more workers than slots.
+    yield pytest("slow/runbooks", " ".join(RUNBOOKS), workers=3 * CORES)
+    yield building(pytest("slow/integrations", "integrations/tests", workers=3 * CORES))
+    yield pytest("programs/slow", f"{PROGRAMS} -m 'slow and not older_releases'", workers=SLOTS)
+    clients, pairs = f"{ON_TICKETINGD} --with-server", samples.EVERY_CLIENT_ON_TICKETINGD
+    yield harness("conformance/ticketingd-cases", f"{clients} {CLIENT_SUITES} --only=python")
+    yield harness("conformance/ticketingd-clients", f"{clients} {_cases(pairs, SLOTS)}")
+    yield with_table(server_suite("conformance/compiled-share", "--share=1/3"))
     yield from _beside_releases("", COMMITS[-1:])
     yield building(pytest("slow/bench", "bench/tests"))
-    yield building(pytest("slow/tools", f"tools/tests --ignore={QUICKSTARTS}"))
-    yield building(run("demo", "python -m tools.demo.languages", slots=CORES))
-    yield sim("sim/seeds", LOCKSTEP)
-    yield sim("sim/native-nodes", "--node=native", needs="cargo")
-    yield sim("sim/mixed-nodes", "--node=mixed", needs="cargo")
-    yield pytest("programs/slow", f"{PROGRAMS} -m slow")
+    yield pytest("slow/tools", f"tools/tests --ignore={QUICKSTARTS}")
+    yield building(with_adapters(run("demo", "python -m tools.demo.languages")))
     yield from _python_packages("slow", "slow")
     yield pytest("slow/conformance", "conformance/tests")
     no_installs = each("--deselect", INSTALLS)
@@ -138,20 +112,21 @@ def full() -> Iterator[Part]:
     # slow/go and slow/java run the quick tests too.
     yield from (part for part in tests() if part.name not in ("tests/go", "tests/java"))
     yield from _sources()
+    yield sim("sim/seeds", IN_TURN)
 
 
 def before_release() -> Iterator[Part]:
     """What only a release needs: `bugs`, the older releases, and installing as a new user does."""
     yield from bugs()
     yield from _beside_releases("/older", COMMITS[:-1])
+    yield pytest("programs/older", f"{PROGRAMS} -m older_releases")
     references = "python -m tools.site --api --out=build/site-with-api"
     yield building(generated("api-pages", references, slots=CORES))
     yield pytest("slow/installs", " ".join(INSTALLS))
     for name in sorted(CLIENTS):
         test = f"{QUICKSTARTS}::test_the_quickstart_of_a_language[{name}]"
-        yield building(pytest_in_turn(f"quickstart/{name}", test), name)
-    pages = pytest("quickstart/pages", f"{QUICKSTARTS} -k 'not of_a_language'")
-    yield building(pages, "javascript")
+        yield pytest_in_turn(f"quickstart/{name}", test)
+    yield pytest("quickstart/pages", f"{QUICKSTARTS} -k 'not of_a_language'")
     yield from packages()
     yield from map(exit_hook, PYTHONS)
 
@@ -178,19 +153,20 @@ def machines() -> Iterator[Part]:
 
 def lint() -> Iterator[Part]:
     """The formatters, linters and type checkers."""
-    yield run(
+    types = run(
         "lint/types",
         *(f"python -m mypy --strict {sources}" for sources in TYPED),
         "python -m mypy --strict --exclude=/tests/ -ptools -pbench.soak",
         "env MYPYPATH=bench mypy --strict -mrun -pmeasure",
     )
-    yield from task_parts("lint")
+    yield background(types)
+    yield from map(background, task_parts("lint"))
     ruff = ("python -m ruff check .", "python -m ruff format --check .")
     yield run("lint/python", *ruff, "lint-imports --no-cache")
     yield run(
         "lint/table",
-        f"cargo fmt {ENGINE} --all --check",
-        f"cargo clippy {ENGINE} --all-targets --quiet -- -D warnings",
+        f"cargo fmt {WORKSPACE} --all --check",
+        f"cargo clippy {WORKSPACE} --all-targets --quiet -- -D warnings",
         "python -m tools.lint.ticketingd_layers",
         needs="cargo",
     )
@@ -214,6 +190,10 @@ def packages() -> Iterator[Part]:
     yield from task_parts("packages")
 
 
+def _cases(names: Sequence[str], workers: int) -> str:
+    return f"-n{workers} --dist=worksteal {each('--case', names)}"
+
+
 def _sources() -> Iterator[Part]:
     yield from lint()
     spec = (f"python -m ticketing_spec {step}" for step in ("check", "diff", "generate"))
@@ -224,9 +204,8 @@ def _sources() -> Iterator[Part]:
 def _servers() -> Iterator[Part]:
     # These tests mostly wait for a process, so they take more workers than slots.
     yield pytest("programs/quick", f"{PROGRAMS} -m 'not slow'", workers=SLOTS)
-    yield with_daemon(pytest_in_turn("deploy/package", " ".join(PACKAGE_TESTS)))
-    yield with_table(server_suite("conformance/compiled"))
-    yield server_suite("conformance/ticketingd", ON_DAEMON)
+    yield with_ticketingd(pytest_in_turn("deploy/package", " ".join(PACKAGE_TESTS)))
+    yield server_suite("conformance/ticketingd", ON_TICKETINGD)
 
 
 def _python_packages(level: str, marks: str) -> Iterator[Part]:
@@ -236,9 +215,9 @@ def _python_packages(level: str, marks: str) -> Iterator[Part]:
 
 
 def _beside_releases(suffix: str, commits: Sequence[str]) -> Iterator[Part]:
-    yield compatibility(f"compatibility/clients{suffix}", "clients", commits)
-    yield compatibility(f"compatibility/ticketingd{suffix}", f"clients {ON_DAEMON}", commits)
-    yield compatibility(f"compatibility/server{suffix}", "server", commits)
+    yield released_clients(f"compatibility/ticketingd{suffix}", commits, ON_TICKETINGD)
+    yield released_clients(f"compatibility/clients{suffix}", commits[:1])
+    yield released_servers(f"compatibility/server{suffix}", commits)
     yield from task_parts("api", commits=commits, suffix=suffix)
 
 

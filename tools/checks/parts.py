@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 import sys
@@ -10,12 +11,15 @@ from dataclasses import replace
 
 from ticketing_conformance.adapters.languages import load_languages
 
+from tools.builds.environments import ROOT
 from tools.builds.rust_modules import NODE, TABLE, folder_of
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 
 CLIENTS = frozenset(load_languages())
-ENGINE = "--manifest-path=server/engine/Cargo.toml"
-DAEMON = "server/engine/target/checked/ticketingd"
+WORKSPACE = "--manifest-path=server/engine/Cargo.toml"
+_TICKETINGD = "server/engine/target/checked/ticketingd"
+ON_TICKETINGD = f"--daemon={_TICKETINGD}"
+_COMPATIBILITY = "python -m tools.trials.compatibility"
 _PYTEST = f"-m pytest -q -rfEs --junitxml={REPORTS}/pytest.xml"
 
 
@@ -50,9 +54,9 @@ def generated(name: str, *lines: str, needs: str = "", slots: int = 1) -> Part:
 
 
 def pytest(name: str, words: str, *, workers: int = CORES, slots: int = CORES) -> Part:
-    """Return a part whose servers have the compiled lock table, if it can be built."""
+    """Return a part that has ticketingd and the compiled table, if they can be built."""
     line = f"python {_PYTEST} -n{workers} --dist=worksteal {words}"
-    return with_table(run(name, line, slots=slots, has_tests=True))
+    return with_table(_offering_ticketingd(run(name, line, slots=slots, has_tests=True)))
 
 
 def pytest_in_turn(name: str, words: str) -> Part:
@@ -60,38 +64,49 @@ def pytest_in_turn(name: str, words: str) -> Part:
     return run(name, f"python {_PYTEST} {words}", has_tests=True)
 
 
-def harness(name: str, words: str = "") -> Part:
-    """Return a part that runs the conformance harness with all clients."""
+def _reporting(name: str, lines: Iterable[str]) -> Part:
     folder = f"conformance/report/{name.replace('/', '-')}"
-    line = f"python -m ticketing_conformance --require-all --report={folder} {words}"
-    part = run(name, line, slots=CORES, has_tests=True)
-    part = with_daemon(part) if DAEMON in words else part
-    return replace(part, builds=CLIENTS, other_reports=f"{folder}/junit.xml")
+    lines = [f"{line} --require-all --report={folder}/{at}" for at, line in enumerate(lines, 1)]
+    part = run(name, *lines, slots=CORES, has_tests=True)
+    part = with_ticketingd(part) if ON_TICKETINGD in "".join(lines) else part
+    return replace(part, other_reports=f"{folder}/*/junit.xml")
+
+
+def harness(name: str, words: str = "") -> Part:
+    """Return a part that runs the conformance harness with the clients."""
+    return with_adapters(_reporting(name, [f"python -m ticketing_conformance --no-build {words}"]))
 
 
 def server_suite(name: str, words: str = "") -> Part:
     """Return a part that runs the suite without clients, against a server that cargo builds."""
-    part = harness(name, f"{words} --suite=server")
-    return replace(part, builds=frozenset(), slots=1, missing=_lacks("cargo"))
+    part = _reporting(name, [f"python -m ticketing_conformance --suite=server -n{SLOTS} {words}"])
+    return replace(part, slots=1, missing=_lacks("cargo"))
 
 
-def compatibility(name: str, words: str, commits: Sequence[str]) -> Part:
-    """Return a part that runs cases with one side from each of these released commits."""
-    folder = f"conformance/report/{name.replace('/', '-')}"
-    line = f"python -m tools.trials.compatibility {words} --require-all"
-    commands = [command(f"{line} --commit={one} --report={folder}/{one}") for one in commits]
-    return replace(harness(name, words), commands=commands, other_reports=f"{folder}/*/junit.xml")
+def released_clients(name: str, commits: Sequence[str], words: str = "") -> Part:
+    """Return a part that tests the clients of these commits against today's server."""
+    part = _reporting(name, (f"{_COMPATIBILITY} clients --commit={it} {words}" for it in commits))
+    return replace(part, slots=1, builds=frozenset(commits))
+
+
+def released_servers(name: str, commits: Sequence[str]) -> Part:
+    """Return a part that tests today's clients against the servers of these commits."""
+    part = _reporting(name, (f"{_COMPATIBILITY} server --commit={it} --no-build" for it in commits))
+    return with_adapters(replace(part, slots=1))
 
 
 def sim(name: str, *runs: str, needs: str = "") -> Part:
     """Return a part that runs the simulator once for each list of options."""
     lines = (f"python -m ticketing_sim {options}" for options in runs)
-    return with_rust_node(run(name, *lines, needs=needs, imports="server/sim", slots=CORES))
+    part = run(name, *lines, needs=needs, imports="server/sim", slots=CORES)
+    return background(with_rust_node(part))
 
 
 def sweep(name: str, words: str = "") -> Part:
     """Return a part that fails the system calls of real nodes."""
-    return with_daemon(run(name, f"python -m tests.programs.io_sweep {words}", imports="server"))
+    return with_ticketingd(
+        run(name, f"python -m tests.programs.io_sweep {words}", imports="server")
+    )
 
 
 def exit_hook(program: str) -> Part:
@@ -108,8 +123,13 @@ def exit_hook(program: str) -> Part:
 
 
 def alone(part: Part) -> Part:
-    """Let no other part run meanwhile, because this one races fixed times or elections."""
+    """Let only background parts run meanwhile, because this one races fixed times or elections."""
     return replace(part, slots=SLOTS)
+
+
+def background(part: Part) -> Part:
+    """Run the part at a low priority beside all others. It must not race any time limit."""
+    return replace(part, is_background=True)
 
 
 def building(part: Part, *languages: str) -> Part:
@@ -122,10 +142,23 @@ def with_table(part: Part) -> Part:
     return _with_module(part, TABLE)
 
 
-def with_daemon(part: Part) -> Part:
+def with_adapters(part: Part) -> Part:
+    """Build the clients' adapters first."""
+    return replace(part, first=(*part.first, command("python -m tools.builds.adapters")))
+
+
+def with_ticketingd(part: Part) -> Part:
     """Build ticketingd first, or skip the part without cargo."""
-    build = command(f"cargo build {ENGINE} --locked --profile=checked -pticketingd")
-    return replace(part, first=(*part.first, build), missing=_lacks("cargo"))
+    return replace(_offering_ticketingd(part), missing=_lacks("cargo"))
+
+
+def _offering_ticketingd(part: Part) -> Part:
+    if _lacks("cargo"):
+        return part
+    build = command(f"cargo build {WORKSPACE} --locked --profile=checked -pticketingd")
+    # With this variable, no test asks cargo again, or waits for its lock.
+    variables = {"TICKETINGD": os.environ.get("TICKETINGD") or str(ROOT / _TICKETINGD)}
+    return replace(part, first=(*part.first, build), environment={**part.environment, **variables})
 
 
 def with_rust_node(part: Part) -> Part:
@@ -139,9 +172,3 @@ def _with_module(part: Part, module: str) -> Part:
     first = (*part.first, command(f"python -m tools.builds.rust_modules {module}"))
     paths = ":".join(filter(None, (part.environment.get("PYTHONPATH"), str(folder_of(module)))))
     return replace(part, first=first, environment={**part.environment, "PYTHONPATH": paths})
-
-
-def after_build(parts: Sequence[Part]) -> list[Part]:
-    """Put one part in front that builds what the others share, so that none waits for cargo."""
-    builds = list(dict.fromkeys(it for part in parts if not part.missing for it in part.first))
-    return [Part("build", builds, slots=SLOTS), *parts] if builds else list(parts)

@@ -38,7 +38,7 @@ class Part:
     commands: Sequence[Command]
     environment: Mapping[str, str] = field(default_factory=dict)
     slots: int = 1
-    """How much of the machine it takes. A part with `SLOTS` runs alone."""
+    """How much of the machine it takes. Only background parts run beside a part with `SLOTS`."""
     builds: frozenset[str] = frozenset()
     """The clients whose build folders it uses. Two parts never use the same one at once."""
     has_tests: bool = False
@@ -49,6 +49,8 @@ class Part:
     """Why it can't run on this machine."""
     first: Sequence[Command] = ()
     """The builds that it shares with other parts. They run once, before any part."""
+    is_background: bool = False
+    """Whether it only computes, and so can use the processor time that other parts leave."""
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,7 @@ class Outcome:
     failure: str
     output: str
     seconds: float
+    cpu_seconds: float
     tests: Counter[str]
 
     @property
@@ -73,7 +76,8 @@ class Outcome:
             return f"skipped {self.part.name}: {self.part.missing}"
         word = "FAILED " if self.failure else "ok     "
         tests = f"  {summary(self.tests)}" if self.tests.total() else ""
-        return f"{word} {self.part.name:<24}{self.seconds:5.0f} s{tests}"
+        times = f"{self.seconds:5.0f} s, {self.cpu_seconds:4.0f} s of CPU"
+        return f"{word} {self.part.name:<32}{times}{tests}"
 
 
 class Runner:
@@ -89,10 +93,16 @@ class Runner:
         self._is_interrupted = False
 
     def run(self, parts: Sequence[Part]) -> int:
-        """Run the parts, starting them in order as far as there is room. Return the exit code."""
+        """Run the shared builds, then the parts in order as far as there is room.
+
+        Return the exit code. If a build fails, no part runs, because it would test an older build.
+        """
         self._logs.mkdir(parents=True, exist_ok=True)
         began = time.monotonic()
-        outcomes = self._run_all(list(parts))
+        builds = dict.fromkeys(it for part in parts if not part.missing for it in part.first)
+        outcomes = self._run_all([Part("build", list(builds))] if builds else [])
+        if not any(outcome.failure for outcome in outcomes):
+            outcomes += self._run_all(list(parts))
         failed = [outcome for outcome in outcomes if outcome.failure]
         for outcome in failed:
             print(f"\n=== {outcome.part.name}: {outcome.failure}")
@@ -109,7 +119,7 @@ class Runner:
     def _run_all(self, waiting: list[Part]) -> list[Outcome]:
         outcomes: list[Outcome] = []
         running: dict[Future[Outcome], Part] = {}
-        with ThreadPoolExecutor(SLOTS) as threads:
+        with ThreadPoolExecutor(SLOTS + CORES) as threads:
             try:
                 while waiting or running:
                     for part in list(waiting):
@@ -139,11 +149,12 @@ class Runner:
         folder.mkdir()
         for outdated in _reports_of(part, folder):
             outdated.unlink()
-        failure = ""
+        failure, cpu_seconds = "", 0.0
         tests: Counter[str] = Counter()
         try:
             for number, command in enumerate(() if part.missing else part.commands):
-                code = self._run_command(command, part, folder / str(number))
+                code, used = self._run_command(command, part, folder / str(number))
+                cpu_seconds += used
                 tests["skipped"] += code == SKIPPED_EXIT
                 if code not in (0, SKIPPED_EXIT):
                     failure = f"`{' '.join(command)}` ended with {code}"
@@ -156,10 +167,10 @@ class Runner:
         if part.has_tests and not (failure or part.missing or tests.total()):
             failure = "it reported no tests"
         output = log.read_text(encoding="utf-8", errors="replace")
-        return Outcome(part, failure, output, time.monotonic() - began, tests)
+        return Outcome(part, failure, output, time.monotonic() - began, cpu_seconds, tests)
 
-    def _run_command(self, command: Command, part: Part, stem: Path) -> int:
-        """Run a command, and return its exit code. `stem` names the file for a streamed report."""
+    def _run_command(self, command: Command, part: Part, stem: Path) -> tuple[int, float]:
+        """Return a command's exit code and CPU time. A streamed report is named `stem`."""
         if self._is_interrupted:
             raise InterruptedError("interrupted")
         folder = str(stem.parent)
@@ -171,7 +182,7 @@ class Runner:
         with log.open("ab", buffering=0) as output, printed.open("ab") as stdout:
             output.write(f"$ {' '.join(words)}\n".encode())
             process = subprocess.Popen(
-                words,
+                ["nice", "-n15", *words] if part.is_background else words,
                 cwd=ROOT,
                 env={**clean_environment(), **variables},
                 stdin=subprocess.DEVNULL,
@@ -180,11 +191,12 @@ class Runner:
                 process_group=0,
             )
             self._processes.add(process)
-            code = process.wait()
+            _, status, usage = os.wait4(process.pid, 0)
+            process.returncode = os.waitstatus_to_exitcode(status)
             self._processes.discard(process)
             if suffix:
                 output.write(readable(printed).encode(errors="replace"))
-        return code
+        return process.returncode, usage.ru_utime + usage.ru_stime
 
 
 def _reports_of(part: Part, folder: Path) -> list[Path]:
@@ -194,5 +206,6 @@ def _reports_of(part: Part, folder: Path) -> list[Path]:
 
 def fits(part: Part, running: Sequence[Part]) -> bool:
     """Return whether a part can start beside those that are running."""
-    has_room = part.slots + sum(other.slots for other in running) <= SLOTS
+    taken = sum(other.slots for other in running if other.is_background == part.is_background)
+    has_room = part.slots + taken <= (CORES if part.is_background else SLOTS)
     return has_room and not any(part.builds & other.builds for other in running)

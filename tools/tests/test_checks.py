@@ -8,6 +8,8 @@ import tomllib
 from collections import Counter
 
 import pytest
+from ticketing_conformance.plugin import matches_case
+from ticketing_conformance.script.cases import load_cases
 
 from tools.builds.environments import ROOT
 from tools.builds.released import COMMITS
@@ -15,9 +17,9 @@ from tools.builds.toolchains import PYTHONS
 from tools.checks import __main__ as checks
 from tools.checks.__main__ import is_named
 from tools.checks.levels import parts_of
-from tools.checks.parts import after_build
 from tools.checks.reports import count, readable
-from tools.checks.runner import REPORTS, SLOTS, Part, Runner, fits
+from tools.checks.runner import CORES, REPORTS, SLOTS, Part, Runner, fits
+from tools.checks.samples import CLUSTER_CASES_IN_PYTHON
 from tools.checks.tasks import task_parts
 
 PASSED = "<testcase/>"
@@ -176,10 +178,33 @@ def test_full_meets_the_newest_release_and_a_release_needs_the_rest(listed):
     assert not own & set(listed("full"))
 
 
-def test_a_shared_build_runs_once_and_first():
-    parts = [Part(name, [], first=[("make",)]) for name in "ab"]
-    parts.append(Part("skipped", [], first=[("other",)], missing="a tool"))
-    assert after_build(parts) == [Part("build", [("make",)], slots=SLOTS), *parts]
+def test_a_shared_build_runs_once_and_first(tmp_path):
+    def noting(word):
+        return [("sh", "-c", f"echo {word} >> {tmp_path}/order")]
+
+    parts = [Part(it, noting("part"), first=noting("build"), is_background=True) for it in "ab"]
+    parts.append(Part("skipped", [], first=noting("other"), missing="a tool"))
+    assert Runner(tmp_path, "level").run(parts) == 0
+    assert (tmp_path / "order").read_text().split() == ["build", "part", "part"]
+
+
+def test_no_part_passes_with_an_outdated_build(tmp_path):
+    assert Runner(tmp_path, "level").run([Part("a", [reporting(PASSED)], first=[("false",)])]) == 1
+    assert (tmp_path / "level.total").read_text() == "0 1 0\n"
+
+
+def test_background_parts_have_their_own_room_and_a_low_priority(tmp_path):
+    behind = Part("behind", [["nice"]], slots=CORES, is_background=True)
+    assert fits(behind, [Part("alone", [], slots=SLOTS)])
+    assert not fits(behind, [behind])
+    Runner(tmp_path, "level").run([behind])
+    assert int((tmp_path / "behind.log").read_text().split()[-1]) >= 15
+
+
+@pytest.mark.parametrize("file", sorted(ROOT.glob("conformance/cases/cluster/*.case")))
+def test_the_python_server_meets_each_subject_of_the_cluster_cases(file):
+    cases = load_cases(file)
+    assert any(matches_case(it, case.id) for case in cases for it in CLUSTER_CASES_IN_PYTHON)
 
 
 def test_the_machines_are_only_in_their_own_level(listed):

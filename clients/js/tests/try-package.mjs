@@ -11,9 +11,10 @@ const project = mkdtempSync(join(tmpdir(), "ticketing-package-"));
 const run = (cwd, command, ...args) => execFileSync(command, args, { cwd, encoding: "utf8" });
 
 try {
-  const packed = run(root, "npm", "pack", "--json", "--pack-destination", project);
-  // The build also writes to stdout. The report is the JSON array at the end of the output.
-  const [report] = JSON.parse(packed.slice(packed.search(/^\[/m)));
+  // The script prepack would delete the adapter, which other checks may be using.
+  run(root, "npm", "run", "build");
+  const options = ["--ignore-scripts", "--json", "--pack-destination", project];
+  const [report] = JSON.parse(run(root, "npm", "pack", ...options));
   const files = report.files.map(({ path }) => path);
   for (const file of files) {
     const isWanted =

@@ -91,6 +91,7 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
         help="run this case: its id, with or without [parameters], or a pattern with *",
     )
     parser.add_argument("--require-all", action="store_true", help="fail if a toolchain is missing")
+    parser.add_argument("--no-build", action="store_true", help="use the adapters as they are")
     parser.add_argument(
         "--server",
         metavar="HOST:PORT",
@@ -164,7 +165,7 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
     return options, rest
 
 
-def find_clients(only: list[str]) -> Found:
+def find_clients(only: list[str], *, build: bool = True) -> Found:
     """Determine which clients can be tested.
 
     Check the toolchains, build the adapters, and start each adapter once.
@@ -177,11 +178,11 @@ def find_clients(only: list[str]) -> Found:
             found.missing[name] = reason
             print(f"MISSING TOOLCHAIN: {reason}", flush=True)
             continue
-        if language.build:
+        if build and language.build:
             print(f"building {name} …", flush=True)
-        if reason := language.build_adapter():
-            found.broken[name] = f"the build failed: {reason}"
-            continue
+            if reason := language.build_adapter():
+                found.broken[name] = f"the build failed: {reason}"
+                continue
         try:
             adapter, hello = language.start()
             adapter.stop()
@@ -292,13 +293,9 @@ def pytest_arguments(options: argparse.Namespace, rest: list[str], state: Path) 
     ]
     if not any(word.startswith(("-n", "--numprocesses")) for word in rest) and not options.case:
         workers = min(WORKERS_PER_CORE * (os.cpu_count() or 1), WORKERS_MAX)
-        if chosen == [CLUSTER_SUITE]:
-            # Let idle workers take tests from busy ones (work stealing). The load would otherwise
-            # be uneven, because one test case accounts for about a third of the cluster suite's
-            # running time.
-            workers = CLUSTER_WORKERS
-            arguments.append("--dist=worksteal")
-        arguments.append(f"-n{workers}")
+        # A slow case comes once for each client in a row, so idle workers must take over tests.
+        arguments.append("--dist=worksteal")
+        arguments.append(f"-n{CLUSTER_WORKERS if chosen == [CLUSTER_SUITE] else workers}")
     if SERVER_SUITE in chosen:
         paths.append(str(SERVER_SUITE_DIR))
         if options.server:
@@ -372,7 +369,8 @@ def main(arguments: list[str]) -> int:
     try:
         outdated = stale_golden() if not suites or IDENTITY in suites else {}
         faults = [f"{path.name} is stale: update it with --write-golden" for path in outdated]
-        found = Found() if suites == [SERVER_SUITE] else find_clients(options.only)
+        has_clients = suites != [SERVER_SUITE]
+        found = find_clients(options.only, build=not options.no_build) if has_clients else Found()
         faults += expectation_faults(found.languages, suites)
         faults += [f"{name}: {reason}" for name, reason in found.broken.items()]
         if unknown := unknown_cases(found.languages, options.case, suites):
