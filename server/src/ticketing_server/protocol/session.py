@@ -3,6 +3,7 @@
 `Session` implements versions 4 and 5, and `session_v3.SessionV3` implements version 3. The
 dispatcher uses both through the `ClientSession` interface. The dispatcher itself handles anything
 that involves time or other connections, such as connection takeover, access and limits.
+Ordinary requests of versions 4 and 5 bypass the session, and are read in batches with `wire`.
 """
 
 from __future__ import annotations
