@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack
+from itertools import count
 from pathlib import Path
-from zlib import crc32
 
 import pytest
 from ticketing_server import testing
@@ -54,9 +55,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             is_slow = item.get_closest_marker("slow") is not None
             tests.setdefault((item.nodeid.partition("[")[0], is_slow), []).append(item)
     left_out = set()
-    for (name, _), cases in tests.items():
-        # Each test begins at a case of its own, so that the Python server meets every mode.
-        first = crc32(name.encode()) % min(3, len(cases))
+    turns = defaultdict(count)
+    for cases in tests.values():
+        # The tests of a file take turns, so that the Python server meets every mode.
+        first = next(turns[cases[0].path, len(cases)]) % min(3, len(cases))
         # The shift after each three cases varies a parameter that has three values.
         left_out |= {case for at, case in enumerate(cases) if (at + at // 3) % 3 != first}
     config.hook.pytest_deselected(items=[*left_out])

@@ -15,7 +15,7 @@ from ticketing_conformance.polling import WAIT_S
 
 from tests.programs.admin.stored import BACKUP, State, check, files, state_of, unpack
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
-from tests.programs.marks import compares_tools, sampled_in_python
+from tests.programs.marks import compares_tools
 from tests.programs.refusals import strace
 from tests.programs.servers import PYTHON, Server, released_server, ticketingd
 from tools.builds import released
@@ -69,7 +69,6 @@ class Trial:
                 yield f"{name} {number}"
 
 
-@sampled_in_python("The next test shows that both tools take the same steps.")
 @pytest.mark.parametrize("case", CASES)
 def test_a_kill_leaves_the_old_state_or_the_new_one_or_a_refusal(
     tool: Tool, case: str, tmp_path: Path

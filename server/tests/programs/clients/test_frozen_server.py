@@ -16,7 +16,7 @@ from ticketing_server.protocol.wire import KEEP_ALIVE
 from ticketing_server.testing import make_certificates
 
 from tests.plain_client import PlainClient
-from tests.programs.marks import only_python, sampled_in_python
+from tests.programs.marks import only_python
 from tests.programs.servers import Server
 from tests.programs.tls.test_tls_crowd import Peer, trusting
 
@@ -27,7 +27,6 @@ STOP_S = 11
 """Longer than the timeouts for silence, for a hello, for a TLS handshake and for HTTP."""
 
 
-@sampled_in_python("tests/driver/test_stalled_server.py has the rules.")
 @pytest.mark.parametrize("kind", ["plain", "tls", "durable"])
 def test_only_the_silent_client_is_closed(
     program: list[str], kind: str, stack: ExitStack, tmp_path: Path

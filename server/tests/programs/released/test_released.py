@@ -191,7 +191,14 @@ def test_a_backup_is_restored(
         expect(commit, "backup", server.url, lambda: server)
 
 
-@sampled_in_python("It opens each of these files in the tests above.")
+NO_RISE = sampled_in_python(
+    "These files have today's table version, and the tests above open them."
+)
+
+
+@pytest.mark.parametrize(
+    "commit", [pytest.param(it, marks=() if it == WITHOUT_SHARING else NO_RISE) for it in WRITERS]
+)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "has_snapshot"),
