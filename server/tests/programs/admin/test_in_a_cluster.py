@@ -56,7 +56,7 @@ def under_one_leader(test: Callable[..., None]) -> Callable[..., None]:
             cluster.leader(unanimous=True)
             before = term()
             try:
-                return test(cluster, **fixtures)
+                return test(cluster=cluster, **fixtures)
             except AssertionError:
                 cluster.leader(unanimous=True)
                 if not tries_left or term() == before:
