@@ -16,7 +16,7 @@ PAGE = "troubleshooting.md"
 RELAY = Path(__file__).with_name("relay.py")
 BUSY_S = 60 / SPEED
 """Four scrapes, which is one more than TicketingNothingCommitted needs."""
-NEW_CLIENTS = "while :; do ticketing run --wait 5s new -- true & sleep 5; done > new.log 2>&1 &"
+NEW_CLIENTS = "while :; do ticketing run --wait 5s new -- true || :; sleep 2; done > new.log 2>&1 &"
 
 
 def drop(host: Host, match: str) -> None:
@@ -107,8 +107,8 @@ def test_a_transfer_gets_around_a_blocked_leader(
     assert alert["runbook_url"].endswith(f"{PAGE}#clients-cant-reach-the-leader")
     assert reader.run(readyz, *hosts).count("ready\n") == 3
     assert f"{leader.name}:5225" in reader.run(check, office, code=69)
-    assert is_granted(site) == (relay == "on")
     if relay == "on":
+        eventually(lambda: is_granted(site), "a follower relays for a new client")
         gauges = "".join(host.get("/metrics") for host in hosts)
         assert reader.saw("ticketing_relayed_connections") in gauges
         assert f"{reader.saw('client_relayed')} peer={office.address}:" in logs(site)
@@ -116,6 +116,7 @@ def test_a_transfer_gets_around_a_blocked_leader(
         warning = next(line for line in logs(site).splitlines() if "client_returns" in line)
         assert f"{leader.name}:5225" in reader.saw(warning)
     else:
+        assert not is_granted(site)
         reader.understands("client_returns", "client_relayed", "ticketing_relayed_connections")
 
     (transfer,) = reader.blocks(f"{PAGE}#clients-cant-reach-the-leader")

@@ -6,12 +6,13 @@ import shutil
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 import ticketing.sync
 from pair import PATIENCE_S, check_pair, toolchain
-from ticketing_conformance.polling import eventually
+from ticketing_conformance import polling
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
 
@@ -22,6 +23,8 @@ PAGE = (ROOT / "docs/frameworks/sidekiq.md").read_text()
 GEMS, INITIALIZER, JOB, MODEL = re.findall(r"```ruby\n(.*?)```", PAGE, re.DOTALL)
 SIDEKIQ = ["bundle", "exec", "sidekiq", "--concurrency", "3"]
 Process = subprocess.Popen[bytes]
+eventually = partial(polling.eventually, wait_s=PATIENCE_S, every_s=0.2)
+"""Rails is slow to start, and some conditions start a process."""
 
 
 @contextmanager
@@ -117,7 +120,7 @@ def first_retry(variables: Mapping[str, str]) -> dict[str, str]:
         return ask_redis(variables["REDIS_URL"], "zrange", "retry", "0", "0")
 
     with running(SIDEKIQ, variables):
-        eventually(retries, "the job awaits a retry", every_s=0.25)
+        eventually(retries, "the job awaits a retry")
         job: dict[str, str] = json.loads(retries())
     return job
 
