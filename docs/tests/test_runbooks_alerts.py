@@ -100,7 +100,9 @@ def test_a_transfer_gets_around_a_blocked_leader(
         # Only clients that give up are affected.
         site.start_job()
         drop(leader, "tcp dport 5225 tcp flags syn")
-        office.run(NEW_CLIENTS)
+        # A client is slow to give up, and the rule needs two of them in its shortened range.
+        for _ in range(3):
+            office.run(NEW_CLIENTS)
 
     alert = prometheus.expect("TicketingLeaderUnreachable")
     assert "ticketingd admin transfer" in alert["summary"]
