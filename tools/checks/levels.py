@@ -51,9 +51,13 @@ PACKAGE_SCRIPTS = ("build", "notices", "install", "postinst", "prerm", "postrm",
 RUNBOOKS = sorted(f"docs/tests/{it.name}" for it in ROOT.glob("docs/tests/test_runbooks_*.py"))
 INSTALLS = (
     "deploy/tests/test_form_new_home.py",
+    "deploy/tests/test_deployments.py::test_the_build_stage_installs_the_compiled_table",
+    "docs/tests/test_snippets.py::test_the_completions_and_the_manual_page_load",
     "docs/tests/test_snippets.py::test_the_servers_install_as_their_pages_say",
 )
 """The tests that build the servers from nothing, as a new user does."""
+IN_GROUPS = "--dist=loadgroup --no-loadscope-reorder"
+"""Hands out the tests in order, and keeps those that share a database or a build on one worker."""
 CLIENT_SUITES = each("--suite", ("behaviour", "faults", "hostile"))
 TSC = "spec/tools/node_modules/.bin/tsc"
 WITH_RUST, IN_TURN = ("--lockstep --engine=mixed", "--in-turn") if which("cargo") else ("", "")
@@ -91,8 +95,9 @@ def full() -> Iterator[Part]:
     yield alone(harness("cluster/ticketingd-leads", f"{cluster} --leader=native --share=3/10"))
     yield alone(harness("cluster/python-leads", f"{cluster} --leader=python --share=7/10"))
     # These mostly wait for timeouts, alerts and ticks, so they take more workers than slots.
-    yield pytest("slow/runbooks", " ".join(RUNBOOKS), workers=3 * CORES)
-    yield building(pytest("slow/integrations", "integrations/tests", workers=3 * CORES))
+    yield pytest("slow/runbooks", f"{IN_GROUPS} {' '.join(RUNBOOKS)}", workers=3 * CORES)
+    frameworks = pytest("slow/integrations", f"{IN_GROUPS} integrations/tests", workers=3 * CORES)
+    yield building(frameworks, "java")
     yield pytest("programs/slow", f"{PROGRAMS} -m 'slow and not older_releases'", workers=SLOTS)
     clients, pairs = f"{ON_TICKETINGD} --with-server", samples.EVERY_CLIENT_ON_TICKETINGD
     yield harness("conformance/ticketingd-cases", f"{clients} {CLIENT_SUITES} --only=python")
@@ -104,7 +109,7 @@ def full() -> Iterator[Part]:
     yield building(with_adapters(run("demo", "python -m tools.demo.languages")))
     yield from _python_packages("slow", "slow")
     yield pytest("slow/conformance", "conformance/tests")
-    no_installs = each("--deselect", INSTALLS)
+    no_installs = f"{IN_GROUPS} {each('--deselect', INSTALLS)}"
     yield pytest("slow/deploy", f"deploy/tests {each('--ignore', PACKAGE_TESTS)} {no_installs}")
     yield pytest("slow/docs", f"docs/tests {each('--ignore', RUNBOOKS)} {no_installs}")
     yield from task_parts("slow")
@@ -125,7 +130,7 @@ def before_release() -> Iterator[Part]:
     yield pytest("slow/installs", " ".join(INSTALLS))
     for name in sorted(CLIENTS):
         test = f"{QUICKSTARTS}::test_the_quickstart_of_a_language[{name}]"
-        yield pytest_in_turn(f"quickstart/{name}", test)
+        yield building(pytest_in_turn(f"quickstart/{name}", test), name)
     yield pytest("quickstart/pages", f"{QUICKSTARTS} -k 'not of_a_language'")
     yield from packages()
     yield from map(exit_hook, PYTHONS)
