@@ -13,14 +13,14 @@ from tools.machines.cache import run
 from tools.machines.images import output_of_reference_image
 from tools.machines.machine import Machine, eventually
 from tools.machines.network import Office
-from tools.machines.programs import DAEMON_SOURCES
+from tools.machines.programs import TICKETINGD_SOURCES
 from tools.release.version import current
 
 
 @pytest.fixture
 def host(docker_host: Machine) -> Machine:
     """The machine, whose home has the parts of a clone that Docker needs."""
-    names = run("git", "-C", ROOT, "ls-files", "deploy", *DAEMON_SOURCES).splitlines()
+    names = run("git", "-C", ROOT, "ls-files", "deploy", *TICKETINGD_SOURCES).splitlines()
     docker_host.put({name: ROOT / name for name in names if (ROOT / name).exists()})
     return docker_host
 

@@ -126,7 +126,9 @@ def test_a_server_from_the_earlier_manual_moves_to_the_package(
     machine: Machine, office: Office
 ) -> None:
     old = released.export(programs.BEFORE_THE_PACKAGE)
-    machine.put({"programs": programs.hand_installed_daemon(), "ticketing/deploy": old / "deploy"})
+    machine.put(
+        {"programs": programs.hand_installed_ticketingd(), "ticketing/deploy": old / "deploy"}
+    )
     # The block's other lines install the Python programs, which ticketingd doesn't need.
     machine.run(blocks("install.md#on-each-machine", old)[1].splitlines()[0])
     make, start = blocks("server.md#start-the-server", old)

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from containers import DAEMON, START_TIMEOUT_S, local_program
+from containers import START_TIMEOUT_S, TICKETINGD, local_program
 from form import PAGE, Form
 
 
 @pytest.fixture(scope="session")
 def daemon() -> Path:
-    return local_program(DAEMON)
+    return local_program(TICKETINGD)
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +39,7 @@ def form(
     """The page. In `tmp_path`, the tests' own environment stands in for the page's first step."""
     (tmp_path / "venv").symlink_to(sys.prefix)
     (built := tmp_path / "programs/bin").mkdir(parents=True)
-    (built / DAEMON).symlink_to(daemon)
+    (built / TICKETINGD).symlink_to(daemon)
     monkeypatch.setenv("PATH", str(built), prepend=os.pathsep)
     opened = Form(context)
     yield opened

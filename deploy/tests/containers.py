@@ -33,15 +33,15 @@ from tools.builds import ticketingd_build
 DEPLOY = Path(__file__).resolve().parents[1]
 START_TIMEOUT_S = 60 * TIME_SCALE
 STOP_TIMEOUT_S = START_TIMEOUT_S / 2
-REFERENCE, DAEMON = "ticketing-server", "ticketingd"
-IMAGES = {REFERENCE: "Dockerfile", DAEMON: "Dockerfile.ticketingd"}
+REFERENCE, TICKETINGD = "ticketing-server", "ticketingd"
+IMAGES = {REFERENCE: "Dockerfile", TICKETINGD: "Dockerfile.ticketingd"}
 
 put_on_path()
 
 
 def local_program(path: str) -> Path:
     """Return this machine's copy of a program. The variable TICKETINGD names a build to use."""
-    if (name := Path(path).name) != DAEMON:
+    if (name := Path(path).name) != TICKETINGD:
         return Path(sys.executable).with_name(name)
     try:
         return Path(ticketingd_build.ticketingd_path())
@@ -159,7 +159,7 @@ def expect_tickets_to_survive_swaps(
 ) -> None:
     """Change the image on the same volumes, to ticketingd and back, while keys are held."""
     held: list[str] = []
-    for image in (REFERENCE, DAEMON, REFERENCE):
+    for image in (REFERENCE, TICKETINGD, REFERENCE):
         containers = containers_of(image)
         assert {Path(each.command[0]).name for each in containers} == {image}
         url = f"ticketing://{containers[0].address}:5225"

@@ -17,10 +17,10 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
-    DAEMON,
     DEPLOY,
     IMAGES,
     REFERENCE,
+    TICKETINGD,
     Container,
     dockerfile,
     expect_lock,
@@ -50,7 +50,7 @@ def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -
     text = re.sub(
         r"\$\{(\w+):-([^}]*)\}\n", lambda found: f"'{chosen.get(found[1], found[2])}'\n", text
     )
-    text = re.sub(r"\$\{\w+:\+([^}]*)\}\n", r"\1\n" if image == DAEMON else "''\n", text)
+    text = re.sub(r"\$\{\w+:\+([^}]*)\}\n", r"\1\n" if image == TICKETINGD else "''\n", text)
     services = yaml.safe_load(text)["services"]
     addresses = dict(zip(services, loopback_addresses(len(services)), strict=True))
     published = {}
@@ -92,17 +92,17 @@ def test_the_image_writes_only_where_its_user_may() -> None:
 
 
 def test_the_image_of_ticketingd_has_the_same_folder_but_defaults_to_memory() -> None:
-    image, reference = dockerfile(DAEMON), dockerfile()
+    image, reference = dockerfile(TICKETINGD), dockerfile()
     for name in ("USER", "VOLUME", "EXPOSE"):
         assert image[name] == reference[name]
     assert f"--from=build --chown={image['USER'][0]} /empty {WRITABLE}" in image["COPY"]
     listen = {"TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
-    assert set(image_environment(DAEMON)) == {"PATH", "STATE_DIRECTORY", *listen}
-    assert image_environment(DAEMON)["STATE_DIRECTORY"] == WRITABLE
-    assert "/" in image_environment(DAEMON)["PATH"].split(":")
+    assert set(image_environment(TICKETINGD)) == {"PATH", "STATE_DIRECTORY", *listen}
+    assert image_environment(TICKETINGD)["STATE_DIRECTORY"] == WRITABLE
+    assert "/" in image_environment(TICKETINGD)["PATH"].split(":")
 
 
-@pytest.mark.parametrize("chosen", ["", f"TICKETING_PROGRAM={DAEMON}"])
+@pytest.mark.parametrize("chosen", ["", f"TICKETING_PROGRAM={TICKETINGD}"])
 @pytest.mark.parametrize("name", ["compose.yaml", "compose.cluster.yaml"])
 def test_compose_builds_the_chosen_server_and_keeps_the_data_directory(
     name: str, chosen: str, tmp_path: Path
@@ -111,7 +111,7 @@ def test_compose_builds_the_chosen_server_and_keeps_the_data_directory(
         pytest.skip("docker-compose is missing, which `./nox -s toolchains` installs")
     (file := tmp_path / ".env").write_text("\n".join([*map("=".join, SECRETS.items()), chosen]))
     words = ["--env-file", file, "--file", DEPLOY / name, "config", "--format=json"]
-    image = DAEMON if chosen else REFERENCE
+    image = TICKETINGD if chosen else REFERENCE
     for each in json.loads(subprocess.check_output(["docker-compose", *words]))[
         "services"
     ].values():
@@ -201,7 +201,7 @@ def test_compose_runs_one_server_whose_tickets_survive_a_swap_of_the_image(tmp_p
 
 
 def test_compose_runs_a_cluster_that_the_host_reaches(tmp_path: Path) -> None:
-    nodes = composed("compose.cluster.yaml", tmp_path, DAEMON)
+    nodes = composed("compose.cluster.yaml", tmp_path, TICKETINGD)
     (url,) = re.findall(r"ticketing://[\d.:,]+\d", (DEPLOY / "compose.cluster.yaml").read_text())
     assert len(nodes) == len(url.split(",")) == 3
     with running(nodes):
@@ -212,7 +212,7 @@ def test_compose_runs_a_cluster_that_the_host_reaches(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "image"), [("compose.yaml", REFERENCE), ("compose.cluster.yaml", DAEMON)]
+    ("name", "image"), [("compose.yaml", REFERENCE), ("compose.cluster.yaml", TICKETINGD)]
 )
 def test_compose_offers_a_pause_for_new_volumes(name: str, image: str, tmp_path: Path) -> None:
     nodes = composed(name, tmp_path, image, TICKETING_RESTART_GRACE="1h")
@@ -252,7 +252,7 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
     (sed,) = re.findall(r"#   (sed .*) >", (DEPLOY / "systemd/ticketing.service").read_text())
     changed = subprocess.check_output(shlex.split(sed), cwd=DEPLOY / "systemd", text=True)
     programs = [unit["ExecStart"], *re.findall(r"(?m)^ExecStart=(.*)", changed)]
-    assert [Path(program).name for program in programs] == [REFERENCE, DAEMON]
+    assert [Path(program).name for program in programs] == [REFERENCE, TICKETINGD]
     assert WRITABLE == f"/var/lib/{unit['StateDirectory']}" == given["TICKETING_DATA_DIR"]
     addresses = loopback_addresses(size)
     configuration = tmp_path / "etc"

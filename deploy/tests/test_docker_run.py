@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 
 from containers import (
-    DAEMON,
     DEPLOY,
+    TICKETINGD,
     Container,
     expect_lock,
     image_command,
@@ -20,7 +20,7 @@ from containers import (
 def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
     page = (DEPLOY.parent / "docs/install.md").read_text("utf-8").replace("\\\n", "")
     (command,) = re.findall(r"(?m)^docker run .*", page)
-    assert f"Dockerfile.{DAEMON} --tag {command.split()[-1]} " in page
+    assert f"Dockerfile.{TICKETINGD} --tag {command.split()[-1]} " in page
     (volume,) = re.findall(r"--volume \w+:(\S+)", command)
     secret = "0123456789abcdef" * 4
     given = {name: value or secret for name, value in re.findall(r"--env (\w+)=?(\S*)", command)}
@@ -30,8 +30,8 @@ def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
     container = Container(
         "ticketing",
         address,
-        image_command(DAEMON),
-        image_environment(DAEMON) | given | {"TICKETING_RESTART_GRACE": "1s"},
+        image_command(TICKETINGD),
+        image_environment(TICKETINGD) | given | {"TICKETING_RESTART_GRACE": "1s"},
         {volume: str(tmp_path), "127.0.0.1": address},
         tmp_path / "log",
     )

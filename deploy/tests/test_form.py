@@ -13,10 +13,10 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
-    DAEMON,
     DEPLOY,
     IMAGES,
     REFERENCE,
+    TICKETINGD,
     Container,
     expect_tickets_to_survive_swaps,
     image_command,
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.slow
 axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe is not installed")
 
 SIZES = {"memory": 1, "durable": 1, "3": 3, "5": 5}
-PROGRAMS = {"memory": DAEMON, "durable": REFERENCE, "3": DAEMON, "5": REFERENCE}
+PROGRAMS = {"memory": TICKETINGD, "durable": REFERENCE, "3": TICKETINGD, "5": REFERENCE}
 """The server for each mode. The tests that choose neither get a durable ticketingd."""
 AWKWARD = """it's "a" $(touch made) `touch made` $HOME %n \\ <img src=x> é*"""
 HOSTS = [f"{letter}.example" for letter in "abcde"]
@@ -88,7 +88,7 @@ def test_the_command_and_the_environment_file_start_servers(
                 assert servers[0].status("/") == (404 if mode == "memory" else 200), "the console"
     assert blocks["url"] == "ticketings://" + ",".join(f"{host}:5225" for host in hosts)
     assert f"{program} \\\n" in blocks["command-0"]
-    assert len(secret) == (64 if program == DAEMON else 43)
+    assert len(secret) == (64 if program == TICKETINGD else 43)
     assert not (tmp_path / "made").exists()
     assert (tmp_path / f"d {AWKWARD}" / "identity").exists() == (mode != "memory")
 
@@ -101,12 +101,12 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
     blocks = form.fill(**({} if mode == "memory" else {"data": f"/srv/{AWKWARD}"}))
     unit = tmp_path / "ticketing.service"
     # The linter checks that the program exists.
-    packaged = (DEPLOY / "package/ticketing.service").read_text() if program == DAEMON else ""
+    packaged = (DEPLOY / "package/ticketing.service").read_text() if program == TICKETINGD else ""
     unit.write_text(re.sub(rf"/usr/\S*bin/{program}\b", sys.executable, packaged + blocks["unit"]))
     assert lint("systemd-analyze", "verify", unit) == ""
     assert "\nMemoryMax=1024M\n" in blocks["unit"]
     shell(blocks["secrets"].replace("/opt/ticketing/", "venv/"), tmp_path)
-    assert ("dpkg --install" in blocks.get("install-root", "")) == (program == DAEMON)
+    assert ("dpkg --install" in blocks.get("install-root", "")) == (program == TICKETINGD)
     assert ("/opt/ticketing/bin/ticketing-admin" in blocks["install"]) == (program == REFERENCE)
     (tmp_path / "start.sh").write_text(blocks["start"])
     lint("sh", "-n", tmp_path / "start.sh")
@@ -267,7 +267,7 @@ def test_ticketingd_gets_only_settings_that_it_has(form: Form, tmp_path: Path) -
     form.fill(server=REFERENCE, failover_grace="9s", max_waiters="7")
     form.page.select_option("[name=loop]", "asyncio")
     assert "--loop asyncio" in form.fill()["command-0"]
-    command = form.fill(server=DAEMON)["command-0"]
+    command = form.fill(server=TICKETINGD)["command-0"]
     assert ("--loop" in command, "--failover-grace 9s" in command) == (False, True)
     assert form.fill(mode="memory", host_0="a.example", restart_grace="") == {}
     assert form.problem("restart-grace")

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 from containers import (
-    DAEMON,
     REFERENCE,
     START_TIMEOUT_S,
+    TICKETINGD,
     Container,
     image_command,
     image_environment,
@@ -44,7 +44,7 @@ def is_granted(blocks: dict[str, str], folder: Path, key: str = "orders/42") -> 
     return bool(shell(blocks["client"] + script, folder))
 
 
-@pytest.mark.parametrize(("is_checked", "server"), [(False, REFERENCE), (True, DAEMON)])
+@pytest.mark.parametrize(("is_checked", "server"), [(False, REFERENCE), (True, TICKETINGD)])
 def test_a_key_stays_held_when_the_server_grows(
     form: Form, is_checked: bool, server: str, tmp_path: Path
 ) -> None:
@@ -143,16 +143,16 @@ def test_with_compose_one_image_backs_up_and_restores(form: Form, tmp_path: Path
     (address,) = loopback_addresses(1)
     folders = {"/etc/ticketing": "secrets", "/var/lib/ticketing": ".", "/var/backups": "backups"}
     replaced = {path: str(tmp_path / local) for path, local in folders.items()}
-    environment = image_environment(DAEMON) | service["environment"]
+    environment = image_environment(TICKETINGD) | service["environment"]
     replaced["127.0.0.1"] = address
     server = Container(
-        name, address, image_command(DAEMON), environment, replaced, tmp_path / "log"
+        name, address, image_command(TICKETINGD), environment, replaced, tmp_path / "log"
     )
 
     def paste(block: str, typed: str = "") -> None:
         """Run what Docker would run in the container."""
         assert f" --volumes-from {file['name']}-{name}-1 " in blocks[block]
-        program, image = local_program(DAEMON), service["image"]
+        program, image = local_program(TICKETINGD), service["image"]
         assert blocks["image"].count("docker build") == 1
         stand_ins = f"""
             export TICKETING_ADMIN_ADDRESS={address}:5229

@@ -16,8 +16,8 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
-    DAEMON,
     REFERENCE,
+    TICKETINGD,
     Container,
     expect_lock,
     expect_tickets_to_survive_swaps,
@@ -96,7 +96,7 @@ def test_an_access_file_needs_an_existing_secret() -> None:
 def test_the_manifest_runs_a_cluster_with_tls(tmp_path: Path) -> None:
     documents = parse(MANIFEST.read_text())
     addresses = loopback_addresses(3)
-    nodes = nodes_of(documents, addresses, made_secrets(tmp_path, addresses), tmp_path, DAEMON)
+    nodes = nodes_of(documents, addresses, made_secrets(tmp_path, addresses), tmp_path, TICKETINGD)
     probes = probes_of(documents)
     assert len(probes) == 3
     with running(nodes, ready=probes["readinessProbe"]):

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 from containers import (
-    DAEMON,
     DEPLOY,
     REFERENCE,
+    TICKETINGD,
     dockerfile,
     image_command,
     is_granted,
@@ -45,10 +45,10 @@ def test_the_pod_has_the_user_and_the_volume_of_a_node() -> None:
     node = nodes["spec"]["template"]["spec"]
     assert pod["securityContext"] == node["securityContext"]
     (container,), (claim,) = pod["containers"], nodes["spec"]["volumeClaimTemplates"]
-    assert container["image"] == node["containers"][0]["image"].replace(REFERENCE, DAEMON)
-    assert container["command"][:1] == image_command(DAEMON)
+    assert container["image"] == node["containers"][0]["image"].replace(REFERENCE, TICKETINGD)
+    assert container["command"][:1] == image_command(TICKETINGD)
     assert container["volumeMounts"] == node["containers"][0]["volumeMounts"][:1]
-    assert [container["workingDir"]] == dockerfile(DAEMON)["VOLUME"] == [WRITABLE]
+    assert [container["workingDir"]] == dockerfile(TICKETINGD)["VOLUME"] == [WRITABLE]
     name = f"{claim['metadata']['name']}-{nodes['metadata']['name']}-0"
     assert pod["volumes"][0]["persistentVolumeClaim"]["claimName"] == name
 
@@ -63,11 +63,11 @@ def test_a_key_stays_held_through_a_recovery_and_a_restore(tmp_path: Path) -> No
     (setting,) = re.findall(r"settings\.TICKETING_ADMIN_LISTEN=[\d.:]+", page)
     documents = parse(render("ticketing", "ticketing", *EXISTING, "--set", setting))
     addresses = loopback_addresses(3)
-    nodes = nodes_of(documents, addresses, {"ticketing-secrets": tmp_path}, tmp_path, DAEMON)
+    nodes = nodes_of(documents, addresses, {"ticketing-secrets": tmp_path}, tmp_path, TICKETINGD)
     for node in nodes:
         node.replaced = {**node.replaced, "127.0.0.1": node.address}
     url = f"ticketing://{addresses[0]}:5225"
-    program = local_program(DAEMON)
+    program = local_program(TICKETINGD)
     stop = f"PROGRAM={program}\n{stop}"
     idle = yaml.safe_load(FILE.read_text())["spec"]["containers"][0]["command"][1:]
     assert "would start" in shell(f"{program} --check {shlex.join(idle)}", tmp_path)

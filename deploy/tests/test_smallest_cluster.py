@@ -8,7 +8,7 @@ from urllib.request import urlopen
 
 import pytest
 import ticketing.sync
-from containers import DAEMON, IMAGES, START_TIMEOUT_S, Container, loopback_addresses, running
+from containers import IMAGES, START_TIMEOUT_S, TICKETINGD, Container, loopback_addresses, running
 
 BASIC_SERVER = (
     "import sys; sys.modules['grpc'] = None;"
@@ -27,7 +27,7 @@ def test_the_smallest_cluster_needs_no_extra_and_survives_its_leader(
         "TICKETING_CLUSTER": ",".join(f"127.0.0.1:600{n}/127.0.0.1:500{n}" for n in range(3)),
     }
     (address,) = loopback_addresses(1)
-    start = [DAEMON] if program == DAEMON else ["python", "-c", BASIC_SERVER]
+    start = [TICKETINGD] if program == TICKETINGD else ["python", "-c", BASIC_SERVER]
     nodes = [
         Container(
             name=f"node{slot}",

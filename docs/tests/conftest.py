@@ -9,7 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from hosts import DAEMON, PROGRAMS, Setup, Site
+from hosts import PROGRAMS, TICKETINGD, Setup, Site
 from runbooks import Reader
 
 from tools.builds import ticketingd_build
@@ -27,7 +27,7 @@ def daemon() -> Path:
 @pytest.fixture
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
     """The hosts. They run ticketingd, unless the test names its setups with `runbooks.on`."""
-    setup = getattr(request, "param", Setup(DAEMON))
+    setup = getattr(request, "param", Setup(TICKETINGD))
     if os.geteuid() != 0:
         pytest.skip("hosts with their own network and /etc need root")
     if missing := [program for program in PROGRAMS if shutil.which(program) is None]:

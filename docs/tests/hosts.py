@@ -27,7 +27,7 @@ from tools.builds.environments import ROOT
 
 WAIT_S = 90 * TIME_SCALE
 NAMES = "abcde"
-REFERENCE, DAEMON = "ticketing-server", "ticketingd"
+REFERENCE, TICKETINGD = "ticketing-server", "ticketingd"
 ADMIN = "ticketingd admin"
 PYTHONPATH = os.environ.get("PYTHONPATH", "")
 PROGRAMS = ("unshare", "nsenter", "setpriv", "ip", "nft", "curl", "useradd", "openssl", "cc")
@@ -116,7 +116,7 @@ class Host:
         if not (self.folder / "lib/service/packaged-unit").exists():
             return self.program
         has_own_unit = (self.folder / "etc/systemd/system/ticketing.service").exists()
-        return REFERENCE if has_own_unit else DAEMON
+        return REFERENCE if has_own_unit else TICKETINGD
 
     def run(self, script: str, code: int = 0) -> str:
         """Run commands, check their exit code, and return what they print."""
@@ -135,8 +135,8 @@ class Host:
     def status(self) -> dict[str, Any]:
         return json.loads(self.get("/status"))
 
-    def runs_daemon(self) -> bool:
-        return self.run("cat /proc/$(cat /var/lib/service/pid)/comm").strip() == DAEMON
+    def runs_ticketingd(self) -> bool:
+        return self.run("cat /proc/$(cat /var/lib/service/pid)/comm").strip() == TICKETINGD
 
     def wait_until_ready(self) -> None:
         eventually(lambda: self.get("/readyz") == "ready\n", f"{self.name} is ready")
@@ -196,7 +196,7 @@ class Site:
         """All hosts have the build `daemon` of ticketingd."""
         self.folder, self.program, self._setup = folder, setup.program, setup
         self._path = f"{_PATH}:{daemon.parent}"
-        self._daemon = daemon
+        self._ticketingd = daemon
         self.hosts: list[Host] = []
         self.office = Host(folder / "office", "192.0.2.100")
         self.office.run(f"""
@@ -242,7 +242,9 @@ class Site:
         shutil.copytree(self.office.home, host.home, dirs_exist_ok=True)
         host.run("rm certs/ca.key; cp certs/ca.pem certs/server.pem certs/server.key secrets")
         if self._setup.is_alone:
-            host.variables["PATH"] = f"{_BIN}:{self._daemon.parent}:/usr/sbin:/usr/bin:/sbin:/bin"
+            host.variables["PATH"] = (
+                f"{_BIN}:{self._ticketingd.parent}:/usr/sbin:/usr/bin:/sbin:/bin"
+            )
             host.run("command -v ticketing-admin ticketing-server", code=1)
         host.run(_setup_blocks()[1])
         if self._setup.has_mount:
@@ -266,7 +268,7 @@ class Site:
         for host in hosts:
             host.wait_until_ready()
             if host.variables["PYTHONPATH"] == PYTHONPATH:
-                assert host.runs_daemon() == (self.program == DAEMON)
+                assert host.runs_ticketingd() == (self.program == TICKETINGD)
         self.use(hosts)
 
     def cluster(self, commit: str = "", **settings: str) -> list[Host]:

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hosts import ADMIN, DAEMON, REFERENCE, Host, Setup
+from hosts import ADMIN, REFERENCE, TICKETINGD, Host, Setup
 from ticketing_server.settings.table import SETTINGS
 
 from tools.builds.environments import ROOT
@@ -45,10 +45,10 @@ def on(*setups: Setup) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("site", setups, indirect=True, ids=str)
 
 
-on_both_servers = on(Setup(DAEMON), Setup(REFERENCE))
+on_both_servers = on(Setup(TICKETINGD), Setup(REFERENCE))
 starts_with_reference = on(Setup(REFERENCE))
 """For a test that moves to ticketingd itself."""
-EMERGENCY = Setup(DAEMON, is_alone=True, has_mount=True)
+EMERGENCY = Setup(TICKETINGD, is_alone=True, has_mount=True)
 """The hardest case for a repair: no Python tools, and a directory that can't be renamed."""
 
 

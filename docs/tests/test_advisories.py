@@ -15,7 +15,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 SERVER = "server/pyproject.toml"
 ENGINE = "server/engine/python/Cargo.toml"
-DAEMON = "server/engine/ticketingd/Cargo.toml"
+TICKETINGD = "server/engine/ticketingd/Cargo.toml"
 RUST_CLIENT = "clients/rust/Cargo.toml"
 ADVISORIES = [
     (SERVER, "h11", "0.15.0", "CVE-2025-43859"),
@@ -23,8 +23,8 @@ ADVISORIES = [
     (SERVER, "grpcio", "1.67.1", "CVE-2024-11407"),
     (SERVER, "protobuf", "6.33.4", "CVE-2026-0994"),
     (ENGINE, "pyo3", "0.28.99", "RUSTSEC-2026-0176"),  # fixed in 0.29
-    (DAEMON, "rustls", "0.23.45", "RUSTSEC-2026-0349"),
-    (DAEMON, "rustls-webpki", "0.103.15", "RUSTSEC-2026-0382"),
+    (TICKETINGD, "rustls", "0.23.45", "RUSTSEC-2026-0349"),
+    (TICKETINGD, "rustls-webpki", "0.103.15", "RUSTSEC-2026-0382"),
     (RUST_CLIENT, "tokio", "1.44.1", "RUSTSEC-2025-0023"),
     (RUST_CLIENT, "tracing", "0.1.39", "RUSTSEC-2023-0078"),
     (RUST_CLIENT, "rustls", "0.23.45", "RUSTSEC-2026-0349"),

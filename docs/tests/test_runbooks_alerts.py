@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from alerting import ALERT_S, SPEED, Prometheus, rules
-from hosts import DAEMON, REFERENCE, Host, Setup, Site, eventually
+from hosts import REFERENCE, TICKETINGD, Host, Setup, Site, eventually
 from runbooks import Reader, follows
 
 pytestmark = pytest.mark.slow
@@ -73,9 +73,9 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
 @pytest.mark.parametrize(
     ("site", "blocked", "relay"),
     [
-        (Setup(DAEMON), "every packet", "on"),
-        (Setup(DAEMON), "new connections", "on"),
-        (Setup(DAEMON), "new connections", "off"),
+        (Setup(TICKETINGD), "every packet", "on"),
+        (Setup(TICKETINGD), "new connections", "on"),
+        (Setup(TICKETINGD), "new connections", "off"),
         (Setup(REFERENCE), "new connections", "on"),
     ],
     indirect=["site"],

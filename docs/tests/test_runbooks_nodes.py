@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from hosts import DAEMON, REFERENCE, Host, Setup, Site, eventually
+from hosts import REFERENCE, TICKETINGD, Host, Setup, Site, eventually
 from runbooks import EMERGENCY, Reader, follows, on
 from test_runbooks_recovery import RESTORE, choose, files_of
 
@@ -42,7 +42,7 @@ def test_a_node_is_replaced_but_never_a_majority(site: Site, reader: Reader) -> 
     assert "identity" in files_of(c)
 
 
-@on(EMERGENCY, Setup(DAEMON), Setup(REFERENCE, has_mount=True))
+@on(EMERGENCY, Setup(TICKETINGD), Setup(REFERENCE, has_mount=True))
 @follows(SET_ASIDE, BRING_BACK)
 def test_files_that_were_set_aside_come_back(site: Site, reader: Reader) -> None:
     server = site.single()

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 import yaml
-from hosts import DAEMON, Host, Site, eventually
+from hosts import TICKETINGD, Host, Site, eventually
 from runbooks import Reader, follows, on_both_servers
 
 from tools.builds.environments import ROOT
@@ -211,7 +211,9 @@ def test_a_node_that_presents_a_new_authority_too_early_is_cut_off(
         reloading(reader, block, b, "peers")
     assert is_cut_off(b, hosts)
     # The old and the new authority have the same name.
-    cause = "is not in --peer-tls-ca" if site.program == DAEMON else "the certificate was rejected"
+    cause = (
+        "is not in --peer-tls-ca" if site.program == TICKETINGD else "the certificate was rejected"
+    )
     eventually(lambda: any(cause in each.log for each in hosts), "a log names the cause")
 
 

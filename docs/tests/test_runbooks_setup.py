@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from hosts import DAEMON, REFERENCE, Host, Site, eventually
+from hosts import REFERENCE, TICKETINGD, Host, Site, eventually
 from runbooks import Reader, follows, on_both_servers
 from test_runbooks_recovery import RESTORE, choose
 
@@ -19,7 +19,7 @@ OTHER_SECRET = "troubleshooting.md#the-cluster-secrets-differ"
 
 def paste(site: Site, reader: Reader, block: str, host: Host) -> str:
     """Paste a block, with the site's server in place of ticketingd."""
-    pasted = re.sub(f"{DAEMON}(?! environment)", site.program, reader.use(block))
+    pasted = re.sub(f"{TICKETINGD}(?! environment)", site.program, reader.use(block))
     return reader.saw(host.run(pasted))
 
 
@@ -51,7 +51,7 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     # A shorter pause stands in for the default lease.
     edit(reader, server, restart_grace="2s")
     paste(site, reader, start, server)
-    assert server.runs_daemon() == (site.program == DAEMON)
+    assert server.runs_ticketingd() == (site.program == TICKETINGD)
     client = new_client(site, reader, server)
     printed = reader.run(*reader.blocks("server.md#check-the-server"), client)
     assert re.search(r"I hold orders/42 with token \d+", printed)
@@ -84,7 +84,7 @@ def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: 
     for slot, host in enumerate(hosts):
         edit(reader, host, slot=slot, restart_grace="2s")
         paste(site, reader, start, host)
-        assert host.runs_daemon() == (site.program == DAEMON)
+        assert host.runs_ticketingd() == (site.program == TICKETINGD)
     reader.understands("30s")
     reader.run("sysctl net.ipv4.tcp_congestion_control", a)
     client = new_client(site, reader, a)
@@ -159,7 +159,7 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
 @follows("ports.md", "ports.md#signals-and-the-ready-file", "ports.md#exit-codes")
 def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Reader) -> None:
     node = site.add(0)
-    if site.program == DAEMON:
+    if site.program == TICKETINGD:
         reader.understands("listen-v3", REFERENCE)
     else:
         node.set(listen_v3="127.0.0.1:5226")

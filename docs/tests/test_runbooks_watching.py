@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import ticketing_server.web
-from hosts import DAEMON, Site, eventually
+from hosts import TICKETINGD, Site, eventually
 from runbooks import Reader, follows, on_both_servers
 
 from tools.builds.environments import ROOT
@@ -66,7 +66,7 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
     reader.saw(host.run("cat /etc/ticketing/environment; systemctl stop ticketing"))
 
     (start,) = reader.blocks("console.md#actions")
-    host.run(f"( {reader.use(start).replace(DAEMON, site.program)}) > log 2>&1 &")
+    host.run(f"( {reader.use(start).replace(TICKETINGD, site.program)}) > log 2>&1 &")
     host.wait_until_ready()
     token = host.run("ticketing acquire --lease 1h held").partition(":")[0]
     assert "<html" in host.get("/")
@@ -94,7 +94,7 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     site.take("'a \"b\\'", "--shared")
     for path in ("/healthz", "/readyz", "/status"):
         reader.get(server, path)
-    assert ("<html" in server.get(reader.saw("/"))) == (site.program != DAEMON)
+    assert ("<html" in server.get(reader.saw("/"))) == (site.program != TICKETINGD)
     assert "\nprocess_open_fds " in reader.get(server, "/metrics")
     reader.understands("process_…")
 
@@ -117,14 +117,14 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
 
     server.set(data_dir="", restart_grace="0")
     server.run("systemctl restart ticketing")
-    assert ('"tickets"' in server.get("/status")) == (site.program != DAEMON)
+    assert ('"tickets"' in server.get("/status")) == (site.program != TICKETINGD)
     for setting in ({"http_host": "a"}, {"http_token_file": "/etc/ticketing/console-token"}):
         server.set(http_host="")
         server.set(**setting)
         server.run("systemctl restart ticketing")
         assert server.status()["tickets"] == 0
         assert "<html" in server.get("/")
-    reader.understands(DAEMON)
+    reader.understands(TICKETINGD)
 
 
 @follows("logs.md#warnings-about-safety")
@@ -156,7 +156,7 @@ def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> No
     eventually(lambda: any("grace_too_short" in each.log for each in hosts), "a node warns")
     site.restore_beside(hosts[2])
     reader.saw("".join(each.log for each in hosts))
-    # test_runbooks_daemon.py has a cluster with both servers.
+    # test_runbooks_both_servers.py has a cluster with both servers.
     reader.understands("version_3_peer", "ticketingd")
     # ticketingd's test_disk_space.py makes a leader's log unreadable.
     reader.understands("log_unreadable")

@@ -22,7 +22,7 @@ from tools.builds.environments import ROOT
 
 TARGET = ROOT / "docs/deploy/server_gen.js"
 DEPLOY = ROOT / "deploy"
-DAEMON_SETTINGS = ROOT / "server/engine/ticketingd/src/settings/table.rs"
+TICKETINGD_SETTINGS = ROOT / "server/engine/ticketingd/src/settings/table.rs"
 _FROM_THE_FORM = ("build", "image", "pull_policy", "environment", "mem_limit", "ports", "volumes")
 
 
@@ -60,9 +60,9 @@ def image_of(dockerfile: Path) -> dict[str, str]:
     ).groupdict()
 
 
-def not_in_daemon() -> list[str]:
+def not_in_ticketingd() -> list[str]:
     """Return the settings that only `ticketing-server` has."""
-    names = re.findall(r'setting\(\s*"([\w-]+)"', DAEMON_SETTINGS.read_text("utf-8"))
+    names = re.findall(r'setting\(\s*"([\w-]+)"', TICKETINGD_SETTINGS.read_text("utf-8"))
     return [setting.name for setting in SETTINGS if setting.name not in names]
 
 
@@ -90,7 +90,7 @@ def script() -> str:
         "clusterKeepalive": f"{constants.KEEPALIVE_S_CLUSTER}s",
         "usualLease": f"{constants.CLIENT_LEASE_MS_DEFAULT // 1_000}s",
         "settings": [field for setting in SETTINGS if (field := field_of(setting))],
-        "notInDaemon": not_in_daemon(),
+        "notInDaemon": not_in_ticketingd(),
         "images": {
             "ticketingd": image_of(DEPLOY / "Dockerfile.ticketingd"),
             "ticketing-server": image_of(DEPLOY / "Dockerfile"),

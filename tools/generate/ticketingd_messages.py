@@ -19,7 +19,7 @@ from ticketing_server.admin import admin_pb2
 
 from tools.builds.environments import ROOT
 
-DAEMON_MESSAGES = ROOT / "server/engine/ticketingd/src/admin/messages_gen.rs"
+TICKETINGD_MESSAGES = ROOT / "server/engine/ticketingd/src/admin/messages_gen.rs"
 _SCALARS = {
     FieldDescriptorProto.TYPE_BOOL: ("bool", "bool"),
     FieldDescriptorProto.TYPE_BYTES: ('bytes = "vec"', "Vec<u8>"),
@@ -98,11 +98,11 @@ def messages() -> str:
 
 
 def main() -> None:
-    if DAEMON_MESSAGES.exists() and DAEMON_MESSAGES.read_text("utf-8") == messages():
+    if TICKETINGD_MESSAGES.exists() and TICKETINGD_MESSAGES.read_text("utf-8") == messages():
         return
     if "CI" in os.environ:
-        sys.exit(f"{DAEMON_MESSAGES.relative_to(ROOT)} is outdated: run ./nox -s spec")
-    DAEMON_MESSAGES.write_text(messages(), "utf-8")
+        sys.exit(f"{TICKETINGD_MESSAGES.relative_to(ROOT)} is outdated: run ./nox -s spec")
+    TICKETINGD_MESSAGES.write_text(messages(), "utf-8")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Generates ticketingd's table of settings from that of `ticketing-server`.
 
-It runs `daemon_messages` too. In CI, an outdated file is an error.
+It runs `ticketingd_messages` too. In CI, an outdated file is an error.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ticketing_server.settings.table import SETTINGS, Setting
 
 from tools.builds.environments import ROOT
 from tools.generate import ticketingd_messages
-from tools.generate.deploy_page import DAEMON_SETTINGS, field_of
+from tools.generate.deploy_page import TICKETINGD_SETTINGS, field_of
 
 REFUSED = {
     "listen-v3": "for clients of protocol version 3, use ticketing-server. A cluster with such"
@@ -142,11 +142,11 @@ def table() -> str:
 
 def main() -> None:
     ticketingd_messages.main()
-    if DAEMON_SETTINGS.read_text("utf-8") == table():
+    if TICKETINGD_SETTINGS.read_text("utf-8") == table():
         return
     if "CI" in os.environ:
-        sys.exit(f"{DAEMON_SETTINGS.relative_to(ROOT)} is outdated: run ./nox -s spec")
-    DAEMON_SETTINGS.write_text(table(), "utf-8")
+        sys.exit(f"{TICKETINGD_SETTINGS.relative_to(ROOT)} is outdated: run ./nox -s spec")
+    TICKETINGD_SETTINGS.write_text(table(), "utf-8")
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ from tempfile import NamedTemporaryFile
 from tools.builds.environments import ROOT
 from tools.machines.cache import CACHE, cached, digest_of, run
 from tools.machines.debian import root_folder
-from tools.machines.programs import DAEMON_SOURCES
+from tools.machines.programs import TICKETINGD_SOURCES
 from tools.release.version import current
 
 _BASE = ("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase", "python3")
@@ -118,7 +118,7 @@ def instant_rust_image() -> Path:
     Compiling under emulation would take hours. This image's `cargo` therefore only copies the
     program that buildah has compiled from the same Dockerfile.
     """
-    daemon = _image("ticketingd", "deploy/Dockerfile.ticketingd", DAEMON_SOURCES)
+    daemon = _image("ticketingd", "deploy/Dockerfile.ticketingd", TICKETINGD_SOURCES)
     shell = root_folder("shell-root", "extract", ["busybox-static"])
 
     def make(folder: Path) -> None:

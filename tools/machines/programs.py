@@ -9,7 +9,7 @@ from tools.builds import released
 from tools.builds.environments import ROOT
 from tools.machines.cache import CACHE, cached, digest_of, run
 
-DAEMON_SOURCES = ("server/engine", "server/src/ticketing_server/web/console")
+TICKETINGD_SOURCES = ("server/engine", "server/src/ticketing_server/web/console")
 BEFORE_THE_PACKAGE = "0985f19c"
 """The last release whose manual installed the program and its unit by hand."""
 _CARGO = ("env", f"CARGO_TARGET_DIR={CACHE / 'target'}")
@@ -24,7 +24,7 @@ def packages() -> Path:
         return Path(given).resolve()
     return cached(
         "packages",
-        [digest_of(*DAEMON_SOURCES, "deploy/package")],
+        [digest_of(*TICKETINGD_SOURCES, "deploy/package")],
         lambda folder: run(*_CARGO, ROOT / "deploy/package/build", folder),
     )
 
@@ -36,7 +36,7 @@ def released_package() -> Path:
     return next(folder.glob("*.deb"))
 
 
-def hand_installed_daemon() -> Path:
+def hand_installed_ticketingd() -> Path:
     """Return the folder `programs`, as the manual of `BEFORE_THE_PACKAGE` built it."""
 
     def make(folder: Path) -> None:

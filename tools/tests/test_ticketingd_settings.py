@@ -11,7 +11,7 @@ from tools.generate import ticketingd_settings
 
 
 def test_the_table_is_up_to_date() -> None:
-    committed = ticketingd_settings.DAEMON_SETTINGS.read_text("utf-8")
+    committed = ticketingd_settings.TICKETINGD_SETTINGS.read_text("utf-8")
     assert committed == ticketingd_settings.table(), (
         "run `./nox -s spec`, and commit what it writes"
     )

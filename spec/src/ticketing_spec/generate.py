@@ -18,7 +18,7 @@ from ticketing_spec.model import SPEC_DIR, Spec, load_spec
 
 REPOSITORY = SPEC_DIR.parent
 _SERVER = "server/src/ticketing_server"
-_DAEMON = "server/engine/ticketingd/src"
+_TICKETINGD = "server/engine/ticketingd/src"
 
 
 def header(*specs: Spec | Formats) -> str:
@@ -44,7 +44,7 @@ def outputs(directory: Path = SPEC_DIR) -> dict[str, str]:
         for stem, view in show.examples(each).items():
             result[f"spec/vectors/annotated/{stem}.txt"] = f"# {header(each)}\n\n{view}"
     result[f"{_SERVER}/web/metrics_gen.py"] = metrics.python(spec, header(spec))
-    result[f"{_DAEMON}/metrics/definitions_gen.rs"] = metrics.rust(spec, header(spec))
+    result[f"{_TICKETINGD}/metrics/definitions_gen.rs"] = metrics.rust(spec, header(spec))
     return result | _format_outputs(directory, spec)
 
 

@@ -57,7 +57,7 @@ def move(reader: Reader, section: str, host: Host, *, is_node: bool = False) -> 
     restart_server, restart_node = reader.blocks(THERE)
     reader.run(*reader.blocks(SWITCH if section == THERE else BACK), host)
     reader.run(restart_node if is_node else restart_server, host)
-    assert host.runs_daemon() == (section == THERE)
+    assert host.runs_ticketingd() == (section == THERE)
 
 
 def limits_of(host: Host) -> list[float]:
@@ -109,8 +109,8 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     both = "ticketing-server --print-settings; ticketingd --print-settings"
     derived = a.run(f"set -a; . /etc/ticketing/environment; {both}")
     for name in ("max-waiters", "max-held-keys"):
-        in_python, in_daemon = map(int, re.findall(rf"(?m)^{name} +(\d+)", derived))
-        assert in_python < in_daemon
+        in_python, in_ticketingd = map(int, re.findall(rf"(?m)^{name} +(\d+)", derived))
+        assert in_python < in_ticketingd
     check_first(reader, *hosts)
     reader.run(*reader.blocks(BACKUP), a)
 
@@ -199,7 +199,7 @@ def test_each_server_starts_from_the_backup_of_the_other(server: Host, reader: R
         choose(reader, server, token, grace="0s")
         reader.run(restore, server)
         reader.run(start, server)
-        assert server.runs_daemon() == (section == THERE)
+        assert server.runs_ticketingd() == (section == THERE)
         acquire(server, key, code=75)
         assert token_of(acquire(server, f"after-{key}")) > token
 
