@@ -19,8 +19,8 @@ from tests.cluster.test_upgrade import all_but_one_upgraded, restart
 
 def shown(host: Host) -> tuple[str, str]:
     """Return the console's headline, and the command's line about the table version."""
-    watch = SimpleNamespace(slow_sync_s=float, is_restart_grace=bool)
-    driver: Any = SimpleNamespace(node=host.node, not_ready=str, watch=watch)
+    health = SimpleNamespace(slow_sync_s=float, is_restart_grace=bool)
+    driver: Any = SimpleNamespace(node=host.node, not_ready=str, health=health)
     members = DriverKeeper(driver, is_alone=False).cluster_info().members
     status = pb.StatusResponse(
         table_version=host.node.serving.counters().table_version,
