@@ -11,7 +11,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from server.sim.ticketing_sim.native_build import NODE, SUFFIX, TABLE, build
+from server.sim.ticketing_sim.rust_build import NODE, SUFFIX, TABLE, build
 from tools.builds.environments import DEV, ENGINE, WORK
 
 __all__ = ["NODE", "TABLE", "built", "folder_of"]

@@ -9,7 +9,7 @@ substitute its own.
 - `disk`, `network`: disks and networks that lose, delay, duplicate and corrupt data.
 - `process`: the base class of all simulated programs, which can be suspended and killed.
 - `standalone_host`, `cluster_host`, `disk_writer`: servers.
-- `node_view`, `python_node`, `native_node`: what a host knows of its node, and both kinds of node.
+- `node_view`, `python_node`, `rust_node`: what a host knows of its node, and both kinds of node.
 - `program`, `variant`: the choice between them.
 - `lockstep`, `twin_store`, `difference`: compare the Rust Raft core and store with Python's.
 - `client`, `jobs`, `client_v3`: clients, and the programs that use them.
@@ -18,5 +18,5 @@ substitute its own.
 - `world`: runs one seed with all these parts. `runs` and `__main__` run many seeds.
 - `bugs`: deliberately injected bugs, to check that the simulator finds them.
 - `seeding`: patches a bug into a module as it is imported. `tools.mutants` uses it too.
-- `native_build`, `native_seeding`: compile the Rust node, as it is or with a bug.
+- `rust_build`, `rust_seeding`: compile the Rust node, as it is or with a bug.
 """

@@ -24,7 +24,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from ticketing_sim.native_seeding import build_with
+from ticketing_sim.rust_seeding import build_with
 from ticketing_sim.seeding import STALE_EXIT, Patch, Stale, check, plant
 
 if TYPE_CHECKING:

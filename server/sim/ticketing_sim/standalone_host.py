@@ -15,7 +15,7 @@ from ticketing_server.table.batches import Run
 from ticketing_server.table.python.lock_table import LockTable
 
 from ticketing_sim.host import Host, PythonEnd
-from ticketing_sim.native_watch import NativeWatch
+from ticketing_sim.rust_watch import RustWatch
 from ticketing_sim.schedule import Clock
 from ticketing_sim.streams import Stream
 from ticketing_sim.table_checks import TableChecks, asked_by
@@ -55,7 +55,7 @@ class StandaloneHost(Host):
         if isinstance(dispatcher.table, LockTable):
             self._watch(dispatcher.table)
         else:
-            NativeWatch(dispatcher, self._check)
+            RustWatch(dispatcher, self._check)
         self.begin_turn()
 
     def end_turn(self, now_ns: int) -> tuple[list[Output], int | None]:

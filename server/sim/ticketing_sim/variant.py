@@ -35,7 +35,7 @@ class Variant(NamedTuple):
             return PYTHON
         # These modules can't be imported without the Rust node.
         from ticketing_sim import lockstep
-        from ticketing_sim.native_node import NATIVE
+        from ticketing_sim.rust_node import NATIVE
         from ticketing_sim.twin_store import TwinStore
 
         if chance < NATIVE_SHARES[self.node]:

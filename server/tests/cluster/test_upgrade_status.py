@@ -10,7 +10,6 @@ from ticketing_server.admin.cli import tables
 from ticketing_server.admin.service import answers
 from ticketing_server.admin.service.node_access import DriverKeeper
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.web.health import health
 from ticketing_server.web.metrics import ServerState
 
 from tests.cluster.node_network import SECOND, Host

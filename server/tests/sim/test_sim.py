@@ -16,7 +16,6 @@ from ticketing_sim import seeds
 from ticketing_sim.__main__ import main
 from ticketing_sim.beliefs import Belief, Beliefs
 from ticketing_sim.bugs import Bug, load_bugs
-from ticketing_sim.native_seeding import patched_files
 from ticketing_sim.process import Process
 from ticketing_sim.runs import (
     NOT_IN_RUST,
@@ -28,6 +27,7 @@ from ticketing_sim.runs import (
     play,
     replay_command,
 )
+from ticketing_sim.rust_seeding import patched_files
 from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
 from ticketing_sim.seeding import Patch, Stale, check
 from ticketing_sim.variant import KINDS, Variant

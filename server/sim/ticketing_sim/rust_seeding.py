@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from ticketing_sim.native_build import NODE, SUFFIX, build
+from ticketing_sim.rust_build import NODE, SUFFIX, build
 from ticketing_sim.seeding import Patch, Stale
 
 ENGINE = Path(__file__).parents[2] / "engine"

@@ -31,14 +31,14 @@ _SOCKET_LIMITS = 4
 """A socket takes this many times `Limits.unsent_bytes` before a write blocks."""
 
 
-class NativeNode(ticketing_native.Node):
+class RustNode(ticketing_native.Node):
     """Implements `node_view.Node`, which describes the methods."""
 
     host: ClusterHost
     _store: ticketing_native.Store
 
     @classmethod
-    def start(cls, host: ClusterHost, settings: NodeSettings, opened: Opened) -> NativeNode:
+    def start(cls, host: ClusterHost, settings: NodeSettings, opened: Opened) -> RustNode:
         """See `Program.start_node`."""
         host.world.count("start with the Rust node")
         store = cast(ticketing_native.Store, opened.store)
@@ -101,7 +101,7 @@ def _unless_failed(make: Callable[[], tuple[bytes, bytes]]) -> tuple[bytes, byte
 class NativeEnd(ServerEnd):
     """A socket of the Rust dispatcher, which keeps unsent output and closes connections itself."""
 
-    def __init__(self, node: NativeNode, stream: Stream, protocol: int) -> None:
+    def __init__(self, node: RustNode, stream: Stream, protocol: int) -> None:
         super().__init__(node.host, stream, protocol)
         self._node = node
         self._unread = b""
@@ -191,5 +191,5 @@ def _open_store(directory: Directory, entropy: Iterator[int], sizes: Sizes) -> O
 
 NATIVE = Program(
     ticketing_native.refuse_if_stopped, _open_store, ticketing_native.write_replaced,
-    ticketing_native.write_stop_file, NativeNode.start,
+    ticketing_native.write_stop_file, RustNode.start,
 )  # fmt: skip

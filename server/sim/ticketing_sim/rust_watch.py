@@ -15,7 +15,7 @@ from ticketing_server.table.python import image
 from ticketing_server.table.python.lock_table import LockTable
 
 
-class NativeWatch:
+class RustWatch:
     """Wraps a dispatcher's inbox in order to record each batch of commands."""
 
     def __init__(
