@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import socket
 import threading
 from collections.abc import Callable
@@ -69,18 +68,15 @@ class ScriptedServer:
                 return
 
 
-def welcome(
-    connection: socket.socket, role: int = 0, leader: bytes = b"", secret: bytes = b""
-) -> None:
+def welcome(connection: socket.socket, secret: bytes = b"") -> None:
     """Perform the server's side of the handshake, authenticating with `secret`."""
     connection.sendall(GREETING)
     hello = read_frame(connection)
     assert hello[0] == c.OP_HELLO
     nonce = hello[3 + 13 : 3 + 29]
-    proof = handshake.server_proof(secret, GREETING, nonce, role, 5, bytes(32), leader)
-    assert hmac.compare_digest(proof, proof)
-    fields = {"role": role, "keepalive_s": 5, "fingerprint": bytes(32), "proof": proof}
-    connection.sendall(encode("server", "welcome", {**fields, "leader": leader}))
+    proof = handshake.server_proof(secret, GREETING, nonce, 0, 5, bytes(32), b"")
+    fields = {"role": 0, "keepalive_s": 5, "fingerprint": bytes(32), "proof": proof}
+    connection.sendall(encode("server", "welcome", {**fields, "leader": b""}))
 
 
 def read_frame(connection: socket.socket) -> bytes:

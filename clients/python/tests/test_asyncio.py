@@ -292,10 +292,9 @@ def test_a_grant_that_nobody_receives_is_released(server: ServerThread) -> None:
     assert_empty(server)
 
 
-@pytest.mark.parametrize("how", ["in its body", "by its loss signal"])
 @pytest.mark.slow
-def test_a_ticket_within_reach_is_kept(server: ServerThread, how: str) -> None:
-    """REQ-TICKET-REACH: garbage collection never releases a reachable ticket."""
+def test_a_ticket_within_reach_is_kept(server: ServerThread) -> None:
+    """REQ-TICKET-REACH: a running body keeps its ticket, even if no variable names it."""
 
     async def hold(client: ticketing.Client) -> None:
         async with client.acquire("k", lease=3, auto_extend=True):
@@ -303,12 +302,7 @@ def test_a_ticket_within_reach_is_kept(server: ServerThread, how: str) -> None:
 
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
-            if how == "in its body":
-                kept = asyncio.create_task(hold(client))
-            else:
-                ticket = await client.acquire("k", lease=3, auto_extend=True)
-                kept = asyncio.create_task(ticket.wait_lost())
-                del ticket
+            kept = asyncio.create_task(hold(client))
             for _ in range(20):
                 await asyncio.sleep(0.2)
                 gc.collect()

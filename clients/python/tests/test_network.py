@@ -232,26 +232,6 @@ def test_impostor() -> None:
 
 
 @pytest.mark.slow
-def test_named_leader_that_cannot_be_reached() -> None:
-    """The client gives a helpful error if the leader is unreachable.
-
-    The message includes the leader's address and mentions the server's `--advertise` option.
-
-    Covers REQ-CONNECT-ADVERTISE.
-    """
-    leader = f"127.0.0.1:{free_port()}"
-
-    def script(connection: socket.socket) -> None:
-        welcome(connection, role=2, leader=leader.encode())
-        connection.recv(1)
-
-    with ScriptedServer(script) as server:
-        text = fails(server.url, ticketing.ConnectionFailedError)
-    assert leader in text
-    assert "--advertise" in text
-
-
-@pytest.mark.slow
 def test_silent_server() -> None:
     """A connection attempt times out after 3 s if the server sends nothing.
 

@@ -15,6 +15,7 @@ from ticketing_server.testing import free_ports
 from tests.patience import wait_until_ready
 from tests.programs.durable_servers import answer
 from tests.programs.linked_cluster import LinkedCluster
+from tests.programs.marks import only_python
 from tests.programs.servers import Cluster, Server
 
 pytestmark = pytest.mark.slow_in_python
@@ -90,6 +91,7 @@ def test_the_original_may_restart_beside_its_copy(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
+@only_python("The runbook for a copied node does this with ticketingd.")
 def test_the_slot_is_then_replaced_as_usual(cluster: Cluster) -> None:
     with clone(cluster) as copy:
         assert_both_stay_out(cluster, copy)
