@@ -10,6 +10,7 @@ from ticketing_server.admin.cli import tables
 from ticketing_server.admin.service import answers
 from ticketing_server.admin.service.node_access import DriverKeeper
 from ticketing_server.protocol.limits import Limits
+from ticketing_server.web.health import health
 from ticketing_server.web.metrics import ServerState
 
 from tests.cluster.node_network import SECOND, Host
@@ -18,8 +19,8 @@ from tests.cluster.test_upgrade import all_but_one_upgraded, restart
 
 def shown(host: Host) -> tuple[str, str]:
     """Return the console's headline, and the command's line about the table version."""
-    health = SimpleNamespace(slow_sync_s=float, is_restart_grace=bool)
-    driver: Any = SimpleNamespace(node=host.node, not_ready=str, health=health)
+    well = SimpleNamespace(slow_sync_s=float, is_restart_grace=bool)
+    driver: Any = SimpleNamespace(node=host.node, not_ready=str, health=well)
     members = DriverKeeper(driver, is_alone=False).cluster_info().members
     status = pb.StatusResponse(
         table_version=host.node.serving.counters().table_version,
