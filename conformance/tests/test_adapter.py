@@ -177,7 +177,7 @@ def test_the_real_entries_are_right():
 
 def test_settings_of_the_shell_do_not_reach_an_adapter(monkeypatch):
     monkeypatch.setenv("TICKETING_SECRET", "of another server")
-    program = "import os; raise SystemExit(sorted(n for n in os.environ if 'TICKETING' in n))"
+    program = "import os; raise SystemExit(sorted(n for n in os.environ if 'TICKETING_' in n))"
     adapter = Adapter([sys.executable, "-c", program], FAKE.parent, {"TICKETING_URL": "given"})
     with pytest.raises(AdapterBroken, match=re.escape("ends: ['TICKETING_URL']")):
         adapter.hello()

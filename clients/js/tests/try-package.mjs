@@ -13,8 +13,8 @@ const run = (cwd, command, ...args) => execFileSync(command, args, { cwd, encodi
 try {
   // The script prepack would delete the adapter, which other checks may be using.
   run(root, "npm", "run", "build");
-  const options = ["--ignore-scripts", "--json", "--pack-destination", project];
-  const [report] = JSON.parse(run(root, "npm", "pack", ...options));
+  const packing = ["--ignore-scripts", "--json", "--pack-destination", project];
+  const [report] = JSON.parse(run(root, "npm", "pack", ...packing));
   const files = report.files.map(({ path }) => path);
   for (const file of files) {
     const isWanted =

@@ -55,6 +55,8 @@ def test_a_follower_that_is_far_behind_catches_up(
             for number, node in enumerate(others):
                 eventually(lambda node=node: state(node) == state(leader), "it has applied all")
                 back_up(node, tmp_path / f"backup{number}")
+            # On a busy machine, a large snapshot can cost a Python node the lead.
+            leader = cluster.nodes[cluster.leader(WAIT_S)]
         else:
             with flooder(leader) as client:
                 client.execute(FILLER * 40)
