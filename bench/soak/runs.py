@@ -97,7 +97,7 @@ OTHERS = (
     LongRun(
         "two-tables",
         "For an hour, both lock tables get the same random entries and must do the same.",
-        _module("tests.native.test_same_machine", "3600"),
+        _module("tests.compiled_table.test_same_machine", "3600"),
         folder="server",
     ),
     LongRun(

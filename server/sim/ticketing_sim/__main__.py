@@ -82,7 +82,7 @@ def main(arguments: list[str]) -> int:
         )
     if variant.engine != "python" and find_spec("ticketing_engine") is None:
         parser.error(f"--engine {variant.engine} needs the package in server/engine")
-    if (variant.needs_rust_node or chosen.in_turn) and find_spec("ticketing_native") is None:
+    if (variant.needs_rust_node or chosen.in_turn) and find_spec("ticketing_rust_node") is None:
         parser.error("these options need the Rust node; install Rust, and use ./nox -s sim")
     if chosen.bugs:
         return bugs.find_all(chosen.share, chosen.bug, _BUG_MODES[variant])

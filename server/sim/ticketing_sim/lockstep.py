@@ -12,8 +12,8 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
-import ticketing_native
-from ticketing_native import PEER_STATE, RAFT_STATE
+import ticketing_rust_node
+from ticketing_rust_node import PEER_STATE, RAFT_STATE
 from ticketing_server.cluster import node
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.raft.core import Raft
@@ -51,7 +51,7 @@ class _Draws:
 
 def _repeated(name: str, *, is_query: bool = False) -> Any:
     """Return a method that makes a call on both cores. A query changes no state to compare."""
-    in_rust = getattr(ticketing_native.Raft, name)
+    in_rust = getattr(ticketing_rust_node.Raft, name)
 
     def method(self: LockstepRaft, *arguments: object, **named: object) -> object:
         in_python: Callable[..., object] = getattr(Raft, name)
@@ -64,14 +64,14 @@ def _repeated(name: str, *, is_query: bool = False) -> Any:
         except Exception as error:
             try:
                 other = in_rust(self._twin, *arguments, **named)
-            except ticketing_native.Panic:
+            except ticketing_rust_node.Panic:
                 raise error from None
             raise self._difference(name, arguments, "the result", error, other) from error
         finally:
             self._is_in_call = False
         try:
             other = in_rust(self._twin, *arguments, **named)
-        except ticketing_native.Panic as panic:
+        except ticketing_rust_node.Panic as panic:
             other = panic
         if result != other:
             raise self._difference(name, arguments, "the result", result, other)
@@ -95,7 +95,7 @@ class LockstepRaft(Raft):
         super().__init__(
             node_id, restored, self._draws.for_python(entropy), now_ns, timing, windows
         )
-        self._twin = ticketing_native.Raft(
+        self._twin = ticketing_rust_node.Raft(
             node_id, restored, self._draws.for_rust(), now_ns, self.timing, self.windows
         )
         self._compare("start", ())

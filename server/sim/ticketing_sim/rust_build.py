@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-NODE, TABLE = "ticketing_native", "ticketing_engine"
+NODE, TABLE = "ticketing_rust_node", "ticketing_engine"
 _CRATES = {NODE: "ticketing-sim-node", TABLE: "ticketing-engine"}
 SUFFIX = ".pyd" if os.name == "nt" else ".so"
 """Python finds a library under the module's name with this suffix."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-import ticketing_native
+import ticketing_rust_node
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.interface import ENTROPY_BYTES, Output
 from ticketing_server.driver.disk.snapshotting import make_from
@@ -31,17 +31,17 @@ _SOCKET_LIMITS = 4
 """A socket takes this many times `Limits.unsent_bytes` before a write blocks."""
 
 
-class RustNode(ticketing_native.Node):
+class RustNode(ticketing_rust_node.Node):
     """Implements `node_view.Node`, which describes the methods."""
 
     host: ClusterHost
-    _store: ticketing_native.Store
+    _store: ticketing_rust_node.Store
 
     @classmethod
     def start(cls, host: ClusterHost, settings: NodeSettings, opened: Opened) -> RustNode:
         """See `Program.start_node`."""
         host.world.count("start with the Rust node")
-        store = cast(ticketing_native.Store, opened.store)
+        store = cast(ticketing_rust_node.Store, opened.store)
         node = cls(
             settings._replace(succession=store.stored_succession()), store, host.entropy(),
             host.clock.now_ns(), (TIMING, WINDOWS, host.policy), host.random.choice(_CACHED_BYTES),
@@ -186,10 +186,10 @@ class NativeEnd(ServerEnd):
 
 def _open_store(directory: Directory, entropy: Iterator[int], sizes: Sizes) -> Opened:
     compare_openings(directory, sizes)
-    return ticketing_native.Store.open(directory, entropy, sizes)
+    return ticketing_rust_node.Store.open(directory, entropy, sizes)
 
 
 NATIVE = Program(
-    ticketing_native.refuse_if_stopped, _open_store, ticketing_native.write_replaced,
-    ticketing_native.write_stop_file, RustNode.start,
+    ticketing_rust_node.refuse_if_stopped, _open_store, ticketing_rust_node.write_replaced,
+    ticketing_rust_node.write_stop_file, RustNode.start,
 )  # fmt: skip

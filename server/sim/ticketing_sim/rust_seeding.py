@@ -35,7 +35,7 @@ def patched_files(patches: Sequence[Patch]) -> dict[Path, str]:
 
 
 def build_with(patches: Sequence[Patch], folder: Path) -> None:
-    """Put a build of `ticketing_native` that has these patches into `folder`."""
+    """Put a build of `ticketing_rust_node` that has these patches into `folder`."""
     changed, copy = patched_files(patches), _WORK / "engine"
     copy.mkdir(parents=True, exist_ok=True)
     with open(_WORK / "lock", "wb") as lock:

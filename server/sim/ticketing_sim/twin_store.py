@@ -16,7 +16,7 @@ from functools import partial
 from itertools import count, tee
 from typing import Any, NamedTuple, TypeVar, cast
 
-import ticketing_native
+import ticketing_rust_node
 from ticketing_server.cluster.successor import stored_succession
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import Directory, UnusableDirectory
@@ -175,7 +175,7 @@ class TwinStore(Store):
     """A store that raises `Difference` as soon as the Rust store would act differently."""
 
     twins: Twins
-    twin: ticketing_native.Store
+    twin: ticketing_rust_node.Store
 
     @classmethod
     def open(
@@ -187,11 +187,11 @@ class TwinStore(Store):
         ours, theirs = twins.run(
             "open",
             partial(super().open, twins.for_python, numbers, sizes, check),
-            partial(ticketing_native.Store.open, twins.for_rust, again, sizes),
+            partial(ticketing_rust_node.Store.open, twins.for_rust, again, sizes),
         )
         expect_equal("open", ours[1:], theirs[1:])
         store = cast(TwinStore, ours.store)
-        store.twins, store.twin = twins, cast(ticketing_native.Store, theirs.store)
+        store.twins, store.twin = twins, cast(ticketing_rust_node.Store, theirs.store)
         store.compare("open")
         expect_equal("the size of the log", store.wal_bytes, store.twin.wal_bytes)
         return ours
@@ -215,7 +215,9 @@ def compare_openings(directory: Directory, sizes: Sizes) -> None:
     twins = Twins(Copy(directory))
     with suppress(UnusableDirectory):
         python = partial(refuse_if_stopped, twins.for_python)
-        twins.run("stop files", python, partial(ticketing_native.refuse_if_stopped, twins.for_rust))
+        twins.run(
+            "stop files", python, partial(ticketing_rust_node.refuse_if_stopped, twins.for_rust)
+        )
         opened = TwinStore.open(Copy(directory), count(1), sizes)
         store = cast(TwinStore, opened.store)
         expect_equal("the succession", stored_succession(opened), store.twin.stored_succession())

@@ -20,7 +20,7 @@ class Variant(NamedTuple):
 
     @property
     def needs_rust_node(self) -> bool:
-        """Whether the module `ticketing_native` must be importable."""
+        """Whether the module `ticketing_rust_node` must be importable."""
         return self.lockstep or self.node != "python"
 
     def options(self) -> str:

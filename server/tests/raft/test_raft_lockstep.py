@@ -8,9 +8,9 @@ from itertools import count
 
 import pytest
 
-pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; it needs cargo")
 
-import ticketing_native
+import ticketing_rust_node
 from ticketing_server.cluster import entries
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.raft.configuration import Configuration
@@ -40,7 +40,7 @@ def founded(entropy: Iterator[int]) -> LockstepRaft:
 
 
 def test_both_languages_have_the_same_defaults_and_limits() -> None:
-    assert ticketing_native.defaults() == {
+    assert ticketing_rust_node.defaults() == {
         "Timing": Timing(),
         "Windows": Windows(),
         "SnapshotPolicy": SnapshotPolicy(),

@@ -22,7 +22,7 @@ from tests.raft.test_raft_core import CLUSTER, entropy, founded, leading
 
 @pytest.fixture(autouse=True)
 def _in_lockstep(monkeypatch: pytest.MonkeyPatch) -> None:
-    if find_spec("ticketing_native") is not None:
+    if find_spec("ticketing_rust_node") is not None:
         from ticketing_sim.lockstep import LockstepRaft
 
         monkeypatch.setattr(core, "Raft", LockstepRaft)

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; it needs cargo")
 
-import ticketing_native
+import ticketing_rust_node
 from ticketing_server.admin.cli.command import main as admin
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.replica import Replica
@@ -44,7 +44,7 @@ class Started:
     def __init__(self, path: Path) -> None:
         self.directory = Copy(RealDirectory(path, is_reader=True))
         compare_openings(self.directory, DEFAULT_SIZES)
-        self.store, restored, _, identity = ticketing_native.Store.open(
+        self.store, restored, _, identity = ticketing_rust_node.Store.open(
             self.directory, count(1), DEFAULT_SIZES
         )
         self.stored_index = (restored.entries or [restored.snapshot])[-1].index
@@ -55,7 +55,9 @@ class Started:
             3_000, succession=self.store.stored_succession(),
         )  # fmt: skip
         rules = (Timing(), Windows(), SnapshotPolicy())
-        self.node = ticketing_native.Node(settings, self.store, count(slot * 100 * MS), 0, rules, 0)
+        self.node = ticketing_rust_node.Node(
+            settings, self.store, count(slot * 100 * MS), 0, rules, 0
+        )
         self.node.configure(Limits(reattach_grace_ms=86_400_000), [], 0)
 
     def turn(self, now_ns: int) -> list[Any]:

@@ -1,4 +1,4 @@
-"""A fixture for the folders whose tests create objects of `ticketing_native`."""
+"""A fixture for the folders whose tests create objects of `ticketing_rust_node`."""
 
 from __future__ import annotations
 

@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; it needs cargo")
 
-import ticketing_native
+import ticketing_rust_node
 from ticketing_server.cluster.entries import encode_noop
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.protocol.limits import Limits
@@ -36,11 +36,11 @@ def test_a_restarted_node_reads_no_entry_that_the_leader_has_replaced() -> None:
     """The new entry 4 is committed before it is synced, so the disk still has the old one."""
     directory = SimDirectory(Random(0))
     stored = (founding_entry(CLUSTER), noop(2, 2), batch(3, 2), batch(4, 2))
-    first = ticketing_native.Store.open(directory, count(1), SIZES).store
+    first = ticketing_rust_node.Store.open(directory, count(1), SIZES).store
     first.write([Save(1, HardState(2, None), None, stored)])
-    store = ticketing_native.Store.open(directory, count(1), SIZES).store
+    store = ticketing_rust_node.Store.open(directory, count(1), SIZES).store
     settings = NodeSettings(0, 3, 1, CLUSTER.cluster_id, False, (b"node:1",) * 3, 0)
-    node = ticketing_native.Node(settings, store, count(), 0, (TIMING, WINDOWS, POLICY), 0)
+    node = ticketing_rust_node.Node(settings, store, count(), 0, (TIMING, WINDOWS, POLICY), 0)
 
     node.step(Append(8, 1, 3, 3, 2, (noop(4, 3),), 4, 1), 0)
     node.end_turn(0, 0)

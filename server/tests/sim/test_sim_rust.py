@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; it needs cargo")
 
 from ticketing_sim.bugs import load_bugs
 from ticketing_sim.runs import play, replay_command

@@ -15,7 +15,7 @@ def both_stores(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch)
 
     Otherwise the tests cover only Python, and `test_rust_store.py` reports the skip.
     """
-    if find_spec("ticketing_native") is not None:
+    if find_spec("ticketing_rust_node") is not None:
         from ticketing_sim.twin_store import TwinStore
 
         monkeypatch.setattr(request.module, "Store", TwinStore)

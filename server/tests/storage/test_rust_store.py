@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-pytest.importorskip("ticketing_native", reason="the Rust node is not built; it needs cargo")
+pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; it needs cargo")
 
-import ticketing_native
+import ticketing_rust_node
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import REPLACED_MAX, Succession
@@ -41,7 +41,7 @@ def test_the_stores_take_turns_on_one_directory(seed: int) -> None:
     """The files are the same as if Python had written them all, and Rust can read every entry."""
     shared, alone = FaultyDirectory(), FaultyDirectory()
     life, same_life = Life(Random(seed)), Life(Random(seed))
-    for kind in (ticketing_native.Store, Store) * 3:
+    for kind in (ticketing_rust_node.Store, Store) * 3:
         opened, reference = kind.open(shared, entropy(), SMALL), Store.open(alone, entropy(), SMALL)
         assert held_of(opened) == life.held
         for _ in range(30):
@@ -56,7 +56,7 @@ def test_nothing_reaches_the_directory_after_a_power_cut() -> None:
     """A clean-up would otherwise run on a machine that has no power."""
 
     def live(directory: FaultyDirectory) -> None:
-        opened, life = ticketing_native.Store.open(directory, entropy(), SMALL), Life(Random(2))
+        opened, life = ticketing_rust_node.Store.open(directory, entropy(), SMALL), Life(Random(2))
         for _ in range(25):
             life.act(opened.store)
 
@@ -71,7 +71,7 @@ def test_nothing_reaches_the_directory_after_a_power_cut() -> None:
 
 def test_an_entry_that_is_damaged_or_deleted_is_not_read() -> None:
     directory = FaultyDirectory()
-    rust = ticketing_native.Store.open(directory, entropy(), SMALL).store
+    rust = ticketing_rust_node.Store.open(directory, entropy(), SMALL).store
     rust.write([FOUNDED])
     entries = [Entry(index, 1, BATCH, index, b"%04d" % index * 1000) for index in range(2, 30)]
     for entry in entries:
@@ -112,7 +112,7 @@ def test_a_newer_identity_has_the_same_message(monkeypatch: pytest.MonkeyPatch) 
 
 def in_both(directory: FaultyDirectory, python: Callable[..., None], *arguments: object) -> None:
     """Call a function and its namesake in Rust."""
-    twins, rust = Twins(directory), getattr(ticketing_native, python.__name__)
+    twins, rust = Twins(directory), getattr(ticketing_rust_node, python.__name__)
     twins.run(
         python.__name__,
         partial(python, twins.for_python, *arguments),

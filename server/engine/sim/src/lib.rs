@@ -1,5 +1,5 @@
 //! Lets the simulator and the tests call `ticketing-node` with the Python server's own value classes.
-//! `server/sim/ticketing_native.pyi` describes the module.
+//! `server/sim/ticketing_rust_node.pyi` describes the module.
 
 mod directory;
 mod node;
@@ -23,7 +23,7 @@ use ticketing_node::Entropy;
 
 use crate::values::{As, Object};
 
-pyo3::create_exception!(ticketing_native, Panic, PyException);
+pyo3::create_exception!(ticketing_rust_node, Panic, PyException);
 
 /// Run Rust code that may panic. PyO3's own exception is no `Exception`, so it would end a whole run of seeds.
 fn guarded<T>(call: impl FnOnce() -> T) -> PyResult<T> {
@@ -60,7 +60,7 @@ fn defaults(py: Python<'_>) -> PyResult<Bound<'_, PyDict>> {
 }
 
 #[pymodule]
-fn ticketing_native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+fn ticketing_rust_node(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("Panic", module.py().get_type::<Panic>())?;
     module.add("RAFT_STATE", raft::RAFT_STATE)?;
     module.add("PEER_STATE", raft::PEER_STATE)?;

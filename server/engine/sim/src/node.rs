@@ -42,7 +42,7 @@ pub struct Socket {
 type Node = ClusterNode<Socket>;
 pub type Shared = Rc<RefCell<Node>>;
 
-#[pyclass(unsendable, subclass, name = "Node", module = "ticketing_native")]
+#[pyclass(unsendable, subclass, name = "Node", module = "ticketing_rust_node")]
 pub struct PyNode {
     node: Shared,
     interpreter: Interpreter,

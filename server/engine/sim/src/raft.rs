@@ -93,7 +93,7 @@ state! {
     "has_given_way" => peer.has_given_way,
 }
 
-#[pyclass(unsendable, name = "Raft", module = "ticketing_native")]
+#[pyclass(unsendable, name = "Raft", module = "ticketing_rust_node")]
 pub struct PyRaft(Raft);
 
 #[pymethods]

@@ -36,7 +36,7 @@ pub fn refill(entries: &mut [Entry], reader: &Reader) -> io::Result<usize> {
     Ok(last + 1 - first)
 }
 
-#[pyclass(unsendable, name = "Store", module = "ticketing_native")]
+#[pyclass(unsendable, name = "Store", module = "ticketing_rust_node")]
 pub struct PyStore {
     /// A node starts from this, so that it gets the log without its payloads.
     pub opened: Opened,

@@ -11,7 +11,7 @@ use crate::values::As;
 /// Define a view with a property for each expression, and with further methods.
 macro_rules! view {
     ($view:ident($node:ident) { $($name:ident: $type:ty = $value:expr,)* } $($methods:tt)*) => {
-        #[pyclass(unsendable, module = "ticketing_native")]
+        #[pyclass(unsendable, module = "ticketing_rust_node")]
         pub struct $view(pub Shared);
 
         #[pymethods]

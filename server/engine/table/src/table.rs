@@ -2,7 +2,7 @@
 //!
 //! This is the same state machine as `ticketing_server/table/python`, which explains the
 //! rationale for the rules. The comments here cover only implementation details. The tests in
-//! `tests/native/` check that the two implementations behave identically.
+//! `tests/compiled_table/` check that the two implementations behave identically.
 
 use std::sync::Mutex;
 

@@ -39,7 +39,7 @@ from ticketing_server.table.interface import Table
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
 
-from tests.native.table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
+from tests.compiled_table.table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
 from tests.table.table_pair import encoded
 from tests.table.test_table_image import IMAGES, with_one_bit_flipped
 

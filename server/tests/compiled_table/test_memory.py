@@ -12,7 +12,7 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.link import Link
 
-from tests.native.table_traffic import FOREVER, frame
+from tests.compiled_table.table_traffic import FOREVER, frame
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 
