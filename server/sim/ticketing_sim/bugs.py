@@ -52,7 +52,7 @@ class Bug:
     seeds: int
     """The simulator must find the bug within this many seeds."""
     first: int
-    """The first seed to try when searching for the bug."""
+    """The first seed to try. To save time, choose one of the default seeds that finds the bug."""
     patches: tuple[Patch, ...]
     breaks: str = ""
     """The expected error text, if the bug causes an exception rather than a failed check."""
