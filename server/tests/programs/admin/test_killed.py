@@ -128,6 +128,9 @@ def test_both_tools_write_and_sync_in_the_same_order(case: str, tmp_path: Path) 
     assert in_rust == steps(PYTHON_TOOL)
 
 
+KNOW_THE_MARK = released.COMMITS[released.COMMITS.index("e37a5199") :]
+
+
 @compares_tools
 @pytest.mark.parametrize(
     "commits",
@@ -146,6 +149,6 @@ def test_no_release_starts_on_a_part_of_the_files(commits: tuple[str, ...], tmp_
         seen.add(names)
         for program in programs:
             said = Server(program, data_dir=str(trial.path)).refusal()
-            knows_mark = program in [*programs[:2], released_server("e37a5199")]
+            knows_mark = program in [*programs[:2], *map(released_server, KNOW_THE_MARK)]
             assert ("was interrupted" if knows_mark else "identity is missing") in said, place
     assert len(seen) >= 3

@@ -27,7 +27,7 @@ from tools.builds import released
 pytestmark = only_python("It chooses its programs itself, and ticketingd is among them.")
 
 LEASE_S = 3_600
-PROTOCOL_VERSIONS = {"cab426a": 4, "e7edcf54": 5, "31feb5d3": 5, "0985f19c": 5, "e37a5199": 5}
+PROTOCOL_VERSIONS = dict.fromkeys(released.COMMITS, 5) | {"cab426a": 4}
 OLD, NATIVE, REFERENCE = "released", "ticketingd", "python"
 
 
