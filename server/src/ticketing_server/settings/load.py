@@ -111,8 +111,9 @@ def load(given: Given) -> Settings:
             f" {shown(str(settings.ready_file))})",
             {"ready-file": str(settings.ready_file / "ready")},
         )
-    settings = replace(settings, warnings=tuple(_warnings(given, settings)))
-    return with_max_memory(given, settings, values["max-memory"])
+    # The warning about a small disk depends on the limits that this derives.
+    settings = with_max_memory(given, settings, values["max-memory"])
+    return replace(settings, warnings=(*_warnings(given, settings), *settings.warnings))
 
 
 def _check_paths(given: Given, values: Mapping[str, object]) -> None:

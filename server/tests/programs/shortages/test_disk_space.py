@@ -118,6 +118,17 @@ def test_a_disk_that_is_too_small_for_the_limits_draws_a_warning(
             server.logs(f"warning.*{warning}")
 
 
+@pytest.mark.parametrize(("size_mib", "warns"), [(64, True), (2_048, False)])
+def test_the_warning_about_a_small_disk_follows_max_memory(
+    program: list[str], size_mib: int, warns: bool, tmp_path: Path
+) -> None:
+    flags = ("--listen=127.0.0.1:0", f"--data-dir={tmp_path}/disk/data", "--max-memory=1GiB")
+    with small_disk(tmp_path / "disk", size_mib) as disk:
+        done = run([*disk.prefix, *program], "--check", *flags)
+    assert (done.returncode, "the limits need" in done.stderr) == (0, warns), done.stderr
+    assert "4566 MiB" not in done.stderr
+
+
 def test_the_least_disk_is_enough_for_a_table_at_its_limits(
     program: list[str], tmp_path: Path
 ) -> None:
