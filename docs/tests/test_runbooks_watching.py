@@ -92,7 +92,7 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
 def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     site.take("'a \"b\\'", "--shared")
-    for path in ("/healthz", "/readyz", "/status"):
+    for path in ("/healthz", "/readyz", "/readyz?wait_for_peers_s=40", "/status"):
         reader.get(server, path)
     assert ("<html" in server.get(reader.saw("/"))) == (site.program != TICKETINGD)
     assert "\nprocess_open_fds " in reader.get(server, "/metrics")

@@ -8,10 +8,10 @@ from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import ServerProcess, ServerThread
 
 
-def readiness(server: ServerProcess | ServerThread) -> str:
+def readiness(server: ServerProcess | ServerThread, path: str = "/readyz") -> str:
     """Return "ready", or the reason that /readyz gives with its status 503."""
     try:
-        return server.get("/readyz", WAIT_S).strip()
+        return server.get(path, WAIT_S).strip()
     except HTTPError as error:
         if error.code != 503:
             raise

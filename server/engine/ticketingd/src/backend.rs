@@ -34,6 +34,14 @@ pub trait Backend {
         self.is_stopping().then(|| "draining".into())
     }
 
+    /// Name a node that has never connected, or return None from `wait_ns` after the start on.
+    ///
+    /// If this node has moved, the other node may still find the old address in DNS. The two then can't form a
+    /// majority, although both reach the leader.
+    fn awaited_peer(&self, _wait_ns: u64, _now: u64) -> Option<String> {
+        None
+    }
+
     fn is_stopping(&self) -> bool {
         self.view().is_draining
     }

@@ -6,6 +6,7 @@ use crate::admin::guard::Guard;
 use crate::admin::messages_gen::Method;
 use crate::console::actions::ACTIONS_OFF;
 use crate::console::assets::{self, Asset};
+use crate::console::parameters::Parameters;
 use crate::console::queries::View;
 
 const HEADER_BYTES_MAX: usize = 16_384;
@@ -23,11 +24,14 @@ pub const JSON: &str = "application/json";
 #[derive(Clone, Debug, PartialEq)]
 pub enum Page {
     Health,
-    Readiness,
+    /// How long after its start a node waits for all its peers, in seconds.
+    Readiness(u32),
     Metrics,
     Guarded(Guarded, Asker),
     /// The status line and the text of an error.
     Error(&'static str, &'static str),
+    /// What is wrong with the query.
+    BadQuery(String),
 }
 
 /// `/status` and the parts of the console.
@@ -187,7 +191,10 @@ fn route(head: &httparse::Request) -> Page {
     match (path, Guarded::at(path)) {
         ("/healthz" | "/readyz" | "/metrics", _) if !is_reading => Page::Error(WRONG_METHOD.0, WRONG_METHOD.1),
         ("/healthz", _) => Page::Health,
-        ("/readyz", _) => Page::Readiness,
+        ("/readyz", _) => match Parameters(query).number("wait_for_peers_s") {
+            Ok(wait_s) => Page::Readiness(wait_s.unwrap_or(0)),
+            Err(text) => Page::BadQuery(text),
+        },
         ("/metrics", _) => Page::Metrics,
         (_, None) => {
             Page::Error("404 Not Found", "This page doesn't exist. There are: / /metrics /healthz /readyz /status")

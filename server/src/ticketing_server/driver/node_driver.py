@@ -323,6 +323,7 @@ class NodeDriver:
     def peer_up(self, hello: PeerHello) -> None:
         """See `PeerHost.peer_up`."""
         self._begin_turn()
+        self.health.met_slots.add(hello.slot)
         self.node.peer_up(hello, clock_ns())
 
     def peer_down(self, node_id: int) -> None:

@@ -40,6 +40,9 @@ class NodeHealth:
         """`path` is the node's data directory."""
         self.peers: Peers | None = None
         """The node's peer connections, or None for a server without a cluster."""
+        self.met_slots: set[int] = set()
+        """The slots whose nodes have been connected at any time since the start."""
+        self._started_ns = clock_ns()
         self._node = node
         self._path = path
         self._log = log
@@ -87,6 +90,18 @@ class NodeHealth:
         if slot is not None:
             return f"the first DNS look-up of the node in slot {slot} is still running"
         return node.readiness.why_not()
+
+    def awaited_peer(self, wait_ns: int) -> str:
+        """Name a node that has never connected, or return "" from `wait_ns` after the start on.
+
+        If this node has moved, the other node may still find the old address in DNS. The two then
+        can't form a majority, although both reach the leader.
+        """
+        if self.peers is None or clock_ns() - self._started_ns >= wait_ns:
+            return ""
+        place = self.peers.settings
+        missing = set(range(len(place.addresses))) - self.met_slots - {place.slot}
+        return f"the node in slot {min(missing)} has not connected yet" if missing else ""
 
     def not_sent(self, problem: str) -> None:
         """Record that a follower is disconnected, because what it needs can't be read for now."""

@@ -141,10 +141,19 @@ class Site:
         if path == "/healthz":
             return Response(200, b"ok\n")
         if path == "/readyz":
-            if reason := self.state.not_ready():
-                return refused(503, reason)
-            return Response(200, b"ready\n")
+            return self._readiness(request.query.get("wait_for_peers_s", "").strip() or "0")
         return self._check_token(request) or Response(200, self.status(), "application/json")
+
+    def _readiness(self, wait_s: str) -> Response:
+        if not re.fullmatch("[0-9]{1,10}", wait_s) or int(wait_s) >= 1 << 32:
+            given = escape(wait_s[:200])
+            return refused(
+                400, f'wait_for_peers_s must be a whole number within range (got "{given}")'
+            )
+        reason, driver = self.state.not_ready(), self.state.driver
+        if not reason and driver is not None:
+            reason = driver.health.awaited_peer(int(wait_s) * 10**9)
+        return refused(503, reason) if reason else Response(200, b"ready\n")
 
     def _is_known_host(self, header: str) -> bool:
         match = _HOST.fullmatch(header.strip().lower())

@@ -6,6 +6,6 @@ pub mod actions;
 pub mod assets;
 mod health;
 pub mod history;
-mod parameters;
+pub mod parameters;
 pub mod queries;
 mod search;

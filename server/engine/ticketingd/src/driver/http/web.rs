@@ -199,10 +199,13 @@ impl Web {
         Step::Writing(match &request.page {
             Page::Error(status, text) => request.response(status, TEXT, text),
             Page::Health => request.response(OK, TEXT, "ok"),
-            Page::Readiness => match core.not_ready(now) {
-                Some(reason) => request.response("503 Service Unavailable", TEXT, &reason),
-                None => request.response(OK, TEXT, "ready"),
-            },
+            Page::BadQuery(text) => request.response(BAD_REQUEST, TEXT, text),
+            Page::Readiness(wait_s) => {
+                match core.not_ready(now).or_else(|| core.awaited_peer(u64::from(*wait_s) * SECOND, now)) {
+                    Some(reason) => request.response("503 Service Unavailable", TEXT, &reason),
+                    None => request.response(OK, TEXT, "ready"),
+                }
+            }
             Page::Metrics => {
                 let text = self.metrics.get(now, || metrics::render(core, &self.process, &system::usage(), now));
                 request.response(OK, metrics::CONTENT_TYPE, text)

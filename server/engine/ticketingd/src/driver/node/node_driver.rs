@@ -435,6 +435,11 @@ impl Backend for NodeDriver {
         self.is_stopping().then(|| "draining".into()).or_else(|| self.health.not_ready(&self.node, self.peers(), now))
     }
 
+    fn awaited_peer(&self, wait_ns: u64, now: u64) -> Option<String> {
+        let slot = self.peers()?.unmet_slot(wait_ns, now)?;
+        Some(format!("the node in slot {slot} has not connected yet"))
+    }
+
     fn is_stopping(&self) -> bool {
         self.is_leaving || self.view().is_draining
     }

@@ -88,6 +88,7 @@ impl Peers {
         if check_identity(node, &self.log, &own, &mut pair, now) {
             self.dialers.iter_mut().filter(|dialer| dialer.slot == slot).for_each(|dialer| dialer.reached());
             event(&self.log, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
+            self.met_slots.insert(slot);
             self.warn_of_version_3(&pair, now);
             let presented = &pair.channels[CONTROL].handshake.own.hello;
             if (&presented.cluster_id, presented.is_empty) != (&own.hello.cluster_id, own.hello.is_empty) {

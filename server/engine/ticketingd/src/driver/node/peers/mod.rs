@@ -13,7 +13,7 @@ mod outbox;
 mod pair;
 mod relays;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mio::event::Event;
@@ -100,6 +100,9 @@ pub struct Peers {
     /// The connections that aren't part of a pair, the oldest first.
     loose: Vec<Channel>,
     pairs: BTreeMap<u8, Pair>,
+    /// The slots whose nodes have been connected at any time since `started_ns`.
+    met_slots: BTreeSet<u8>,
+    started_ns: u64,
     copies: Copies,
     secrets_differ_until_ns: u64,
     /// For each slot, the last process that may serve version 3 clients.
@@ -154,6 +157,8 @@ impl Peers {
             dialers: higher.map(|(slot, address)| Dialer::new(slot, address)).collect::<Result<_, _>>()?,
             loose: Vec::new(),
             pairs: BTreeMap::new(),
+            met_slots: BTreeSet::new(),
+            started_ns: clock_ns(),
             copies: Copies::default(),
             secrets_differ_until_ns: 0,
             warned_runs: BTreeMap::new(),
@@ -215,6 +220,12 @@ impl Peers {
     /// Return a slot that this node can't dial until its first look-up has ended.
     pub fn awaited_slot(&self, now: u64) -> Option<u8> {
         self.dialers.iter().find(|dialer| dialer.name.is_awaited(now)).map(|dialer| dialer.slot)
+    }
+
+    /// Return a slot whose node has never connected, or None from `wait_ns` after the start on.
+    pub fn unmet_slot(&self, wait_ns: u64, now: u64) -> Option<u8> {
+        let unmet = (0..self.slots).find(|slot| *slot != self.slot && !self.met_slots.contains(slot));
+        unmet.filter(|_| now.saturating_sub(self.started_ns) < wait_ns)
     }
 
     /// Return the HTTP address that the node in a slot has announced, or nothing.
