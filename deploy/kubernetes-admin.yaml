@@ -1,6 +1,6 @@
 # A pod for admin commands on the volume of a stopped node, for either server. Put the name of your nodes' image under "image" below. If that is
 # the image of ticketing-server, also set "command" to [sleep, infinity], and write ticketing-admin in place of /ticketingd admin.
-# These commands assume that the release and the namespace are called ticketing. They have run only against a stand-in for kubectl.
+# These commands assume that the release and the namespace are called ticketing.
 #
 # Read docs/operate/backup.md first, and set GRACE and TOKEN as it says. In the root of your clone, stop all nodes, and define a function
 # that runs an admin command on the volume of one slot:
@@ -16,21 +16,25 @@
 #
 # A pod on a machine that Kubernetes can't reach may still be running. Switch that machine off before you go on.
 #
-# To recover from a lost majority, do a dry run on each surviving volume, and choose the survivor as that page says. Recover only that one,
-# here slot 1, and set the data of the others aside. If a volume is gone, delete its claim instead.
+# To recover from a lost majority, do a dry run on each surviving volume, and choose the survivor as that page says:
 #
 #   on_volume 1 recover --data-dir data
-#   on_volume 1 recover --data-dir data --restart-grace "$GRACE" --tokens-above "$TOKEN" --yes
+#
+# Set the data of the other slots aside, and then recover the survivor, here slot 1. If a volume is gone, delete its claim, and leave its
+# slot out of the loop.
+#
 #   for slot in 0 2; do on_volume $slot set-aside --data-dir data --yes; done
+#   on_volume 1 recover --data-dir data --restart-grace "$GRACE" --tokens-above "$TOKEN" --yes &&
+#     k scale statefulset ticketing --replicas 3
 #
 # To restore backup.snap instead, set the data of all nodes aside, and restore only slot 0. With five nodes, add --slots 5.
 #
 #   for slot in 0 1 2; do on_volume $slot set-aside --data-dir data --yes; done
-#   on_volume 0 restore --snapshot - --data-dir data --slot 0 --restart-grace "$GRACE" --tokens-above "$TOKEN" < backup.snap
+#   on_volume 0 restore --snapshot - --data-dir data --slot 0 --restart-grace "$GRACE" --tokens-above "$TOKEN" < backup.snap &&
+#     k scale statefulset ticketing --replicas 3
 #
-# Start the nodes only if the command has printed "recovered" or "restored", because empty nodes would form a cluster without tickets:
-#
-#   k scale statefulset ticketing --replicas 3
+# If the recovery or the restore fails, don't start the nodes yourself, because empty nodes would form a cluster without tickets. If you
+# have set the wrong slot aside, its files are still on its volume: see docs/operate/nodes.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -110,9 +110,9 @@ spec:
         app.kubernetes.io/name: ticketing
         app.kubernetes.io/instance: "ticketing"
       annotations:
-        config.linkerd.io/opaque-ports: "5225,5227"
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "5228"
+        "config.linkerd.io/opaque-ports": "5225,5227"
+        "prometheus.io/port": "5228"
+        "prometheus.io/scrape": "true"
     spec:
       automountServiceAccountToken: false
       # Without this line, Kubernetes adds variables such as TICKETING_PORT, which look like settings of the server.
@@ -136,8 +136,16 @@ spec:
           minDomains: 3
           labelSelector:
             matchLabels:
+              app.kubernetes.io/instance: ticketing
               app.kubernetes.io/name: ticketing
-              app.kubernetes.io/instance: "ticketing"
+        # Remove this constraint if the other is ScheduleAnyway too. The scheduler would ignore both for machines without a zone.
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/instance: ticketing
+              app.kubernetes.io/name: ticketing
       containers:
         - name: server
           image: ticketing-server:0.5.0
@@ -194,9 +202,10 @@ spec:
               port: http
             timeoutSeconds: 5
             failureThreshold: 6
+          # minReadySeconds doesn't delay a drain. With this query, a new pod isn't ready until all others have found it, or that time has passed.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?wait_for_peers_s=40
               port: http
             periodSeconds: 2
             timeoutSeconds: 2

@@ -1,13 +1,5 @@
-# The settings of the chart, with their defaults. A release's packaged chart names that release's image. To install from a clone, build
-# the image and push it to your registry. In the root of the clone, run:
-#
-#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:0.5.0 server
-#   docker push YOUR-REGISTRY/ticketingd:0.5.0
-#   helm install ticketing deploy/helm --namespace ticketing --create-namespace --set image.repository=YOUR-REGISTRY/ticketingd \
-#       --set resources.limits.memory=1Gi --set restartGrace=30s
-#
-# The command prints what clients need to connect. docs/kubernetes.md explains upgrades, recovery and access from outside.
-# docs/platforms.md says what has been tested.
+# The settings of the chart, with their defaults. docs/kubernetes.md has the commands to install it, and explains upgrades, recovery and
+# access from outside. A release's packaged chart names that release's image. docs/platforms.md says what has been tested.
 
 # How many nodes the cluster has: 3 or 5. You can't change this later.
 nodes: 3
@@ -59,7 +51,8 @@ external:
   # The annotations of these services, for example to ask for an internal load balancer.
   annotations: {}
 
-# How long an upgrade waits after each pod is ready. It must be longer than your DNS caches keep an address (usually 30 s).
+# How long an upgrade waits after each pod is ready, and how long at most a new pod stays unready until all other nodes have connected to it.
+# It must be longer than your DNS caches keep an address (usually 30 s).
 minReadySeconds: 40
 # By default, the chart refuses an upgrade that could stop the cluster because a pod is already down.
 upgradeWithDowntime: false
@@ -76,8 +69,17 @@ resources:
     cpu: 500m
     memory: 256Mi
 
-# By default, each node runs on a machine of its own. If you have fewer machines than nodes, set this to ScheduleAnyway. Nodes then share a
-# machine, and the loss of this machine may stop the cluster.
+# By default, each node runs on a machine of its own, and the nodes spread over the zones as evenly as they can. If you have fewer machines
+# than nodes, set this to ScheduleAnyway. Nodes then share a machine, the loss of this machine may stop the cluster, and zones don't count.
 spread: DoNotSchedule
+# More constraints. Each replaces the chart's own with the same topologyKey. One without a labelSelector selects the pods of this release.
+topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
+affinity: {}
+priorityClassName: ""
+
+# More labels for the pods. They don't enter any selector, and can't change the labels that the chart selects by.
+podLabels: {}
+# More annotations for the pods. They replace the chart's own of the same name.
+podAnnotations: {}

@@ -9,11 +9,24 @@ from pathlib import Path
 
 import pytest
 from containers import START_TIMEOUT_S, expect_lock, loopback_addresses, running
-from manifests import CHART, EXISTING, Document, api_server, helm, nodes_of, of_kind, parse, render
+from manifests import (
+    CHART,
+    EXISTING,
+    Document,
+    api_server,
+    helm,
+    nodes_of,
+    of_kind,
+    parse,
+    probes_of,
+    render,
+)
 from ticketing_server.settings.values import parse_addresses
 from ticketing_server.testing import ServerProcess, free_ports
 
 SECRET = "what-the-clients-of-a-test-know"
+HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 LISTEN = ("TICKETING_LISTEN", "TICKETING_PEER_LISTEN", "TICKETING_HTTP_LISTEN")
 
 
@@ -107,9 +120,73 @@ def test_names_stay_text_and_are_valid(name: str) -> None:
 
 def test_values_from_before_a_setting_existed_get_its_default() -> None:
     """`helm upgrade --reuse-values` ignores the new chart's defaults."""
-    documents = rendered("external=null", "minReadySeconds=null", "upgradeWithDowntime=null")
+    newer = (
+        *("external", "minReadySeconds", "upgradeWithDowntime", "topologySpreadConstraints"),
+        *("affinity", "priorityClassName", "podLabels", "podAnnotations"),
+    )
+    documents = rendered(*(f"{name}=null" for name in newer))
     assert documents == rendered()
     assert spec_of(documents)["minReadySeconds"] > 30
+
+
+@pytest.mark.parametrize("seconds", [0, 100, 1_000_000])
+def test_the_probe_waits_for_peers_as_long_as_an_upgrade_does(seconds: int, tmp_path: Path) -> None:
+    # Helm reads a file's numbers as floats.
+    (file := tmp_path / "values.yaml").write_text(f"minReadySeconds: {seconds}")
+    probes = probes_of(parse(render("ticketing", "prod", "--values", str(file))))
+    assert probes["readinessProbe"] == f"/readyz?wait_for_peers_s={seconds}"
+
+
+def constraint(key: str, when: str) -> list[str]:
+    fields = ("maxSkew=2", f"topologyKey={key}", f"whenUnsatisfiable={when}")
+    return [f"topologySpreadConstraints[0].{field}" for field in fields]
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ([], [(HOST, HARD, 1), (ZONE, SOFT, 1)]),
+        ([f"spread={SOFT}"], [(HOST, SOFT, 1)]),
+        (constraint(ZONE, HARD), [(HOST, HARD, 1), (ZONE, HARD, 2)]),
+        (constraint(HOST, HARD), [(ZONE, SOFT, 1), (HOST, HARD, 2)]),
+        (constraint(HOST, SOFT), [(HOST, SOFT, 2)]),
+        (constraint("rack", SOFT), [(HOST, HARD, 1), (ZONE, SOFT, 1), ("rack", SOFT, 2)]),
+    ],
+)
+def test_a_constraint_replaces_ours_with_the_same_key(values: list[str], expected: list) -> None:
+    spec = spec_of(rendered(*values))
+    found = spec["template"]["spec"]["topologySpreadConstraints"]
+    assert [(it["topologyKey"], it["whenUnsatisfiable"], it["maxSkew"]) for it in found] == expected
+    assert all(it["labelSelector"] == spec["selector"] for it in found)
+
+
+def test_a_constraint_keeps_its_own_selector() -> None:
+    own = "topologySpreadConstraints[0].labelSelector.matchLabels.team=a"
+    pod = spec_of(rendered(*constraint(ZONE, HARD), own))["template"]["spec"]
+    assert pod["topologySpreadConstraints"][-1]["labelSelector"] == {"matchLabels": {"team": "a"}}
+
+
+def test_labels_and_annotations_change_only_the_pods() -> None:
+    documents, expected = (
+        rendered(
+            r"podLabels.team=a,podLabels.app\.kubernetes\.io/name=ticketing",
+            r"podAnnotations.note=a: #b,podAnnotations.prometheus\.io/scrape=no",
+        ),
+        rendered(),
+    )
+    metadata = spec_of(expected)["template"]["metadata"]
+    metadata["labels"]["team"] = "a"
+    metadata["annotations"] |= {"note": "a: #b", "prometheus.io/scrape": "no"}
+    assert documents == expected
+
+
+@pytest.mark.parametrize(
+    "label",
+    ["app.kubernetes.io/name", "app.kubernetes.io/instance", "apps.kubernetes.io/pod-index"],
+)
+def test_a_label_that_identifies_the_pods_is_fixed(label: str) -> None:
+    done = helm("template", str(CHART), "--set-json", f'podLabels={{"{label}": "other"}}')
+    assert f"podLabels can't change {label}" in done.stderr
 
 
 def test_pods_listen_on_ipv4_and_ipv6() -> None:

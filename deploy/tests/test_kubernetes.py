@@ -225,6 +225,12 @@ def values_with_one_change() -> list[tuple[str, dict[str, Any]]]:
         "spread": "ScheduleAnyway",
         "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"operator": "Exists"}],
+        "affinity": {"nodeAffinity": {}},
+        "topologySpreadConstraints": [
+            {"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}
+        ],
+        "podLabels": {"a": "b"},
+        "podAnnotations": {"a": "b"},
     }
 
     def leaves(part: dict[str, Any], path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:

@@ -33,6 +33,13 @@ These checks look at the running cluster. `helm template` can't see it, so there
 {{- if hasKey (.Values.settings | default dict) "TICKETING_SLOT" -}}
 {{- fail "settings can't have TICKETING_SLOT, because each pod needs a different one" -}}
 {{- end -}}
+{{- $selector := include "ticketing.labels" . | fromYaml -}}
+{{- range $key, $value := .Values.podLabels -}}
+{{- $isOfKubernetes := has $key (list "apps.kubernetes.io/pod-index" "statefulset.kubernetes.io/pod-name") -}}
+{{- if or $isOfKubernetes (and (hasKey $selector $key) (ne $value (get $selector $key))) -}}
+{{- fail (printf "podLabels can't change %s, because that label identifies the pods" $key) -}}
+{{- end -}}
+{{- end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 
 {{- /* The number of replicas may have been scaled by hand, so count the addresses instead. */ -}}

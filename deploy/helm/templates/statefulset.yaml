@@ -41,6 +41,11 @@
 {{- range $setting, $value := .Values.settings }}
 {{- $_ := set $settings $setting $value }}
 {{- end }}
+{{- $minReadySeconds := ternary .Values.minReadySeconds 40 (hasKey .Values "minReadySeconds") | int }}
+{{- $annotations := dict "config.linkerd.io/opaque-ports" "5225,5227" "prometheus.io/scrape" "true" "prometheus.io/port" "5228" }}
+{{- range $key, $value := .Values.podAnnotations }}
+{{- $_ := set $annotations $key $value }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -54,7 +59,7 @@ spec:
   # The nodes form a cluster only when all of them are running, so Kubernetes must start them all at the same time.
   podManagementPolicy: Parallel
   # A restarted pod has a new IP address. DNS caches must forget the old one before the next pod restarts.
-  minReadySeconds: {{ ternary .Values.minReadySeconds 40 (hasKey .Values "minReadySeconds") }}
+  minReadySeconds: {{ $minReadySeconds }}
   selector:
     matchLabels:
       {{- include "ticketing.labels" . | nindent 6 }}
@@ -62,10 +67,13 @@ spec:
     metadata:
       labels:
         {{- include "ticketing.labels" . | nindent 8 }}
+        {{- range $key, $value := omit (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
+        {{ $key | quote }}: {{ $value | quote }}
+        {{- end }}
       annotations:
-        config.linkerd.io/opaque-ports: "5225,5227"
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "5228"
+        {{- range $key, $value := $annotations }}
+        {{ $key | quote }}: {{ $value | quote }}
+        {{- end }}
     spec:
       automountServiceAccountToken: false
       # Without this line, Kubernetes adds variables such as TICKETING_PORT, which look like settings of the server.
@@ -94,18 +102,15 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- with .Values.affinity }}
+      affinity:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
       topologySpreadConstraints:
-        # With fewer machines than nodes, use ScheduleAnyway: nodes then share a machine, and its loss may stop the cluster.
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: {{ .Values.spread }}
-          {{- if eq .Values.spread "DoNotSchedule" }}
-          # Without this line, an even spread over too few machines would satisfy the constraint.
-          minDomains: {{ .Values.nodes }}
-          {{- end }}
-          labelSelector:
-            matchLabels:
-              {{- include "ticketing.labels" . | nindent 14 }}
+        {{- include "ticketing.spread" . | trim | nindent 8 }}
       containers:
         - name: server
           image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
@@ -140,9 +145,10 @@ spec:
               port: http
             timeoutSeconds: 5
             failureThreshold: 6
+          # minReadySeconds doesn't delay a drain. With this query, a new pod isn't ready until all others have found it, or that time has passed.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?wait_for_peers_s={{ $minReadySeconds }}
               port: http
             periodSeconds: 2
             timeoutSeconds: 2
