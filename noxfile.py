@@ -93,18 +93,18 @@ def bugs(session: nox.Session) -> None:
 
 @nox.session(name="before-release")
 def before_release(session: nox.Session) -> None:
-    """Run what a release needs besides `full`: `bugs`, older releases, and new installations."""
+    """Run what a release needs besides `full`: `bugs`, older releases, arm64, installations."""
     development(checks=True, frameworks=True)
     run(session, "-m", "tools.checks", "before-release", *session.posargs, checks=True)
 
 
 @nox.session
 def machines(session: nox.Session) -> None:
-    """Follow the manual on emulated machines with real systemd and Docker. Options go to pytest."""
-    if session.posargs:
+    """Follow the manual on emulated machines. Takes options as `tests`."""
+    if session.posargs and not session.posargs[0].startswith(("--only", "--list")):
         run(session, "-m", "pytest", "deploy/machines", *session.posargs, checks=True)
     else:
-        run(session, "-m", "tools.checks", "machines", checks=True)
+        run(session, "-m", "tools.checks", "machines", *session.posargs, checks=True)
 
 
 @nox.session
@@ -221,5 +221,5 @@ def release(session: nox.Session) -> None:
 
 @nox.session
 def toolchains(session: nox.Session) -> None:
-    """Install any missing test tools (Debian and Ubuntu only). `-- machines` adds that level's."""
+    """Install any missing test tools (Debian and Ubuntu only). `-- LEVEL` adds that level's."""
     run(session, "-m", "tools.builds.toolchains", *session.posargs)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -26,6 +27,12 @@ def blocks(section: str, clone: Path = ROOT) -> list[str]:
     _, *parts = re.split(r"(?m)^##+ (.*)", f"## \n{path.read_text()}")
     anchors = [re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in parts[::2]]
     return re.findall(r"(?ms)^```sh\n(.*?)^```$", parts[1::2][anchors.index(anchor)])
+
+
+def steps_in(name: str) -> list[str]:
+    """Return the blocks of commands in the comment at the top of a file in `deploy`."""
+    found = re.findall(r"(?m)(?:^#   .*\n)+", (ROOT / "deploy" / name).read_text())
+    return [textwrap.dedent(re.sub("(?m)^#", "", block)) for block in found]
 
 
 def command_in_text(start: str) -> str:

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import re
-import textwrap
-
 import pytest
-from manual import Client, blocks, choose_grace_and_token, command_in_text
+from manual import Client, blocks, choose_grace_and_token, command_in_text, steps_in
 
 from tools.builds.environments import ROOT
 from tools.machines.cache import run
@@ -23,12 +20,6 @@ def host(docker_host: Machine) -> Machine:
     names = run("git", "-C", ROOT, "ls-files", "deploy", *TICKETINGD_SOURCES).splitlines()
     docker_host.put({name: ROOT / name for name in names if (ROOT / name).exists()})
     return docker_host
-
-
-def steps_in(name: str) -> list[str]:
-    """Return the blocks of commands in a Compose file's first comment."""
-    found = re.findall(r"(?m)(?:^#   .*\n)+", (ROOT / "deploy" / name).read_text())
-    return [textwrap.dedent(re.sub("(?m)^#", "", block)) for block in found]
 
 
 def client_of(office: Office, host: Machine, secret: str, *ports: int) -> Client:

@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ticketing_conformance.adapters.languages import ROOT_DIR
@@ -24,6 +24,8 @@ POSTGRESQL_VERSIONS = Path("/usr/lib/postgresql")
 """Debian installs each version's server here, and doesn't put it on the PATH."""
 PYTHONS = ("python3.11", "python3.15")
 """The oldest and the newest CPython. The client's exit hook relies on undocumented behaviour."""
+KUBERNETES = FOLDER / "conda" / "kubernetes"
+RUST_FOR_ARM64 = FOLDER / "conda" / "rust-for-arm64"
 
 
 @dataclass(frozen=True)
@@ -64,14 +66,19 @@ def from_conda(name: str, what_for: str, program: str, package: str, path: str =
     """
     prefix = FOLDER / "conda" / program
     executable = prefix / (path or f"bin/{program}")
+    tool = off_the_path(name, what_for, prefix, program, package)
+    return replace(tool, probe=program, launcher=_launcher(executable))
+
+
+def off_the_path(name: str, what_for: str, prefix: Path, program: str, package: str) -> Tool:
+    """Return programs from conda-forge that stay in `prefix`, so that they hide no others."""
     create = ("micromamba", "create", "-y", "-q", "-p", str(prefix))
     return Tool(
         f"{name} ({package})",
         what_for,
-        program,
+        str(prefix / "bin" / program),
         command=(*create, "--override-channels", "-c", "conda-forge", *package.split()),
         needs="micromamba",
-        launcher=_launcher(executable),
     )
 
 
@@ -170,8 +177,32 @@ MACHINE_TOOLS = (
     Tool("OpenSSH", "commands on them", "ssh", ("openssh-client",)),
     Tool("buildah", "the images", "buildah", ("buildah",)),
     Tool("lintian", "the package", "lintian", ("lintian",)),
+    off_the_path(
+        "Kubernetes",
+        "the chart",
+        KUBERNETES,
+        "kubelet",
+        "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns",
+    ),
 )
-"""Only `./nox -s machines` needs these, so CI doesn't install them."""
+ARM64_TOOLS = (
+    Tool(
+        "gcc for arm64",
+        "the arm64 package",
+        "aarch64-linux-gnu-gcc",
+        ("gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"),
+    ),
+    Tool("QEMU for arm64", "its program", "qemu-aarch64-static", ("qemu-user-static",)),
+    off_the_path(
+        "Rust for arm64",
+        "the arm64 package",
+        RUST_FOR_ARM64,
+        "cargo",
+        "rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94",
+    ),
+)
+LEVEL_TOOLS = {"machines": MACHINE_TOOLS, "before-release": ARM64_TOOLS}
+"""Only these levels need these tools, so CI doesn't install them."""
 
 
 def missing(tools: Sequence[Tool] = TOOLS) -> list[Tool]:
@@ -236,5 +267,5 @@ def main(tools: Sequence[Tool] = TOOLS) -> int:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="./nox -s toolchains --")
-    parser.add_argument("level", nargs="?", choices=["machines"], help="add this level's tools")
-    sys.exit(main((*TOOLS, *MACHINE_TOOLS) if parser.parse_args().level else TOOLS))
+    parser.add_argument("level", nargs="?", choices=LEVEL_TOOLS, help="add this level's tools")
+    sys.exit(main((*TOOLS, *LEVEL_TOOLS.get(parser.parse_args().level, ()))))

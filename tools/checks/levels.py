@@ -11,6 +11,7 @@ from tools.builds.toolchains import PYTHONS
 from tools.checks import samples
 from tools.checks.parts import (
     CLIENTS,
+    ON_ARM64,
     ON_TICKETINGD,
     WORKSPACE,
     alone,
@@ -29,6 +30,7 @@ from tools.checks.parts import (
     sim,
     sweep,
     with_adapters,
+    with_arm64,
     with_rust_node,
     with_table,
     with_ticketingd,
@@ -121,7 +123,7 @@ def full() -> Iterator[Part]:
 
 
 def before_release() -> Iterator[Part]:
-    """What only a release needs: `bugs`, the older releases, and installing as a new user does."""
+    """What only a release needs: `bugs`, older releases, arm64, and installing as a user does."""
     yield from bugs()
     yield from _beside_releases("/older", COMMITS[:-1])
     yield pytest("programs/older", f"{PROGRAMS} -m older_releases")
@@ -133,6 +135,8 @@ def before_release() -> Iterator[Part]:
         yield building(pytest_in_turn(f"quickstart/{name}", test), name)
     yield pytest("quickstart/pages", f"{QUICKSTARTS} -k 'not of_a_language'")
     yield from packages()
+    yield with_arm64(alone(server_suite("arm64/server", ON_ARM64)))
+    yield with_arm64(alone(with_ticketingd(pytest_in_turn("arm64/mixed", "deploy/arm64"))))
     yield from map(exit_hook, PYTHONS)
 
 
@@ -152,8 +156,10 @@ def bugs() -> Iterator[Part]:
 
 
 def machines() -> Iterator[Part]:
-    """The manual, on emulated machines with real systemd and Docker."""
-    yield alone(pytest("machines", "deploy/machines"))
+    """The manual, on emulated machines with real systemd, Docker and Kubernetes."""
+    yield alone(pytest("machines/debian", "deploy/machines -k 'not test_kubernetes'"))
+    # Three kubelets keep one core busy, so a second cluster would starve the first.
+    yield alone(pytest_in_turn("machines/kubernetes", "deploy/machines -k test_kubernetes -rP"))
 
 
 def lint() -> Iterator[Part]:

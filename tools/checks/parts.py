@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from ticketing_conformance.adapters.languages import load_languages
 
+from tools.builds import arm64
 from tools.builds.environments import ROOT
 from tools.builds.rust_modules import NODE, TABLE, folder_of
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
@@ -19,6 +20,7 @@ CLIENTS = frozenset(load_languages())
 WORKSPACE = "--manifest-path=server/engine/Cargo.toml"
 _TICKETINGD = "server/engine/target/checked/ticketingd"
 ON_TICKETINGD = f"--daemon={_TICKETINGD}"
+ON_ARM64 = f"--daemon={arm64.EMULATED.relative_to(ROOT)}"
 _COMPATIBILITY = "python -m tools.trials.compatibility"
 _PYTEST = f"-m pytest -q -rfEs --junitxml={REPORTS}/pytest.xml"
 
@@ -159,6 +161,12 @@ def _offering_ticketingd(part: Part) -> Part:
     # With this variable, no test asks cargo again, or waits for its lock.
     variables = {"TICKETINGD": os.environ.get("TICKETINGD") or str(ROOT / _TICKETINGD)}
     return replace(part, first=(*part.first, build), environment={**part.environment, **variables})
+
+
+def with_arm64(part: Part) -> Part:
+    """Build the arm64 package first, or skip the part without the tools for that."""
+    first = (*part.first, command("python -m tools.builds.arm64"))
+    return replace(part, first=first, missing=part.missing or arm64.lacks())
 
 
 def with_rust_node(part: Part) -> Part:

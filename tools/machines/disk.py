@@ -15,6 +15,8 @@ _PACKAGES = (
     # Many servers have these two, and each can get in the way of the package.
     *("libnss-myhostname", "needrestart"),
     *("docker.io", "docker-cli", "docker-buildx", "docker-compose", "apparmor"),
+    # Docker brings containerd along, which Kubernetes uses too.
+    "containernetworking-plugins",
 )
 _FILES = {
     "etc/hosts": HOSTS,

@@ -12,12 +12,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
+from tools.builds import released
 from tools.builds.environments import ROOT
 from tools.machines.cache import CACHE, cached, digest_of, run
 from tools.machines.debian import root_folder
 from tools.machines.programs import TICKETINGD_SOURCES
 from tools.release.version import current
 
+PAUSE = "localhost/pause:1"
+_TICKETINGD = "deploy/Dockerfile.ticketingd"
 _BASE = ("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase", "python3")
 _COMPILER = ("python3-venv", "python3-pip", "gcc", "libc6-dev")
 _TRUST = "/etc/ssl/certs/ca-certificates.crt"
@@ -44,6 +47,12 @@ RUN ["/bin/busybox", "--install", "-s", "/bin"]
 COPY --from=ticketingd /ticketingd /compiled/bin/
 RUN echo 'cp -R /compiled /opt/ticketing' > /bin/cargo \\
     && touch /bin/rustc && chmod +x /bin/cargo /bin/rustc && mkdir /opt
+"""
+_PAUSE = """
+FROM scratch
+COPY usr/bin/busybox /
+USER 65535:65535
+ENTRYPOINT ["/busybox", "sleep", "inf"]
 """
 
 
@@ -90,15 +99,45 @@ def _stand_ins() -> Path:
     return cached("stand-ins", inputs, make)
 
 
+def _compile(name: str, dockerfile: str, clone: Path) -> None:
+    # Cargo and pip must trust what this machine trusts, because it may be behind a proxy.
+    trust = f"--volume={ssl.get_default_verify_paths().cafile or _TRUST}:{_TRUST}:ro"
+    _build(name, clone / dockerfile, clone / "server", trust)
+
+
 def _image(name: str, dockerfile: str, sources: Sequence[str]) -> Path:
     def make(folder: Path) -> None:
-        # Cargo and pip must trust what this machine trusts, because it may be behind a proxy.
-        trust = f"--volume={ssl.get_default_verify_paths().cafile or _TRUST}:{_TRUST}:ro"
-        _build(name, ROOT / dockerfile, ROOT / "server", trust)
+        _compile(name, dockerfile, ROOT)
         _save(name, f"{name}:{current()}", folder)
 
     inputs = [str(_stand_ins()), digest_of(dockerfile, *sources)]
     return cached(f"image-{name}", inputs, make) / "image.tar"
+
+
+def ticketingd_image() -> Path:
+    """Return the archive of today's image, whose tag is today's version."""
+    return _image("ticketingd", _TICKETINGD, TICKETINGD_SOURCES)
+
+
+def released_image(commit: str) -> Path:
+    """Return the archive of a release's image of ticketingd, whose tag is the commit."""
+
+    def make(folder: Path) -> None:
+        _compile("released", _TICKETINGD, released.export(commit))
+        _save("released", f"ticketingd:{commit}", folder)
+
+    return cached("image-released", [str(_stand_ins()), commit], make) / "image.tar"
+
+
+def pause_image() -> Path:
+    """Return the archive of `PAUSE`, a stand-in for the image that holds a pod's namespaces."""
+    shell = root_folder("shell-root", "extract", ["busybox-static"])
+
+    def make(folder: Path) -> None:
+        _build_from_text("pause", _PAUSE, shell)
+        _save("pause", PAUSE, folder)
+
+    return cached("image-pause", [str(shell), _PAUSE, PAUSE], make) / "image.tar"
 
 
 def output_of_reference_image(*command: str) -> str:
@@ -118,7 +157,7 @@ def instant_rust_image() -> Path:
     Compiling under emulation would take hours. This image's `cargo` therefore only copies the
     program that buildah has compiled from the same Dockerfile.
     """
-    daemon = _image("ticketingd", "deploy/Dockerfile.ticketingd", TICKETINGD_SOURCES)
+    daemon = ticketingd_image()
     shell = root_folder("shell-root", "extract", ["busybox-static"])
 
     def make(folder: Path) -> None:

@@ -17,13 +17,14 @@ from ticketing_server.driver.environment import clean_environment
 WAIT_S = 600 * TIME_SCALE
 """How long a command or a boot may take. Emulation is slow, and slower on a busy computer."""
 ADDRESSES = {"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3"}
+OFFICE = "192.0.2.100"
 HOSTS = "127.0.0.1 localhost\n" + "".join(f"{ip} {it}.example\n" for it, ip in ADDRESSES.items())
 # A machine that resumes from a saved state remembers the switch's hardware address.
 _SET_UP = f"""
     mount --bind hosts /etc/hosts
     ip link set lo up
     ip link add switch address 52:54:00:00:00:ff up type bridge
-    ip address add 192.0.2.100/24 dev switch
+    ip address add {OFFICE}/24 dev switch
     for name in {" ".join(ADDRESSES)}; do
         ip tuntap add "to-$name" mode tap
         ip link set "to-$name" master switch up

@@ -42,7 +42,7 @@ def test_postgresql_is_found_on_the_path_and_then_in_debians_folder(
 
 
 def test_every_tool_can_be_brought() -> None:
-    for tool in (*TOOLS, *toolchains.MACHINE_TOOLS):
+    for tool in (*TOOLS, *toolchains.MACHINE_TOOLS, *toolchains.ARM64_TOOLS):
         assert tool.packages or (tool.command and tool.needs), tool.name
 
 

@@ -1,5 +1,9 @@
 name: Toolchains
 description: Installs the languages. On Linux, it also installs the other tools of the tests.
+inputs:
+  level:
+    description: The level whose own tools are installed too.
+    default: ""
 runs:
   using: composite
   steps:
@@ -22,6 +26,8 @@ runs:
       with: { init-shell: none }
     - if: runner.os == 'Linux'
       shell: bash
+      env:
+        LEVEL: ${{ inputs.level }}
       run: |
-        sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ./nox -s toolchains
+        sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ./nox -s toolchains -- ${LEVEL:+"$LEVEL"}
         sudo chown -R "$USER" "$HOME"

@@ -1,0 +1,140 @@
+"""A release of the chart on real kubelets, and the steps of kubernetes.md for it."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from manual import Client, blocks
+
+from tools.builds import released
+from tools.builds.environments import ROOT
+from tools.builds.ticketingd_build import ticketingd_path
+from tools.machines import kubelets
+from tools.machines.control_plane import ControlPlane
+from tools.machines.machine import Machine, eventually
+
+OLD = "40144d1b"
+"""The release 0.5.0, whose chart and image know nothing of the wait for peers."""
+KUBECTL = "kubectl --namespace ticketing"
+SLOTS = range(3)
+
+
+def steps(anchor: str) -> list[str]:
+    """Return a section's commands. The machines have the images, so there is no registry."""
+    return [it.replace("YOUR-REGISTRY/", "") for it in blocks(f"kubernetes.md#{anchor}")]
+
+
+def with_values(command: str, *values: str) -> str:
+    return " --set ".join([command.rstrip(), *values])
+
+
+class Release:
+    """Three workers, and an operator whose folder is the root of a clone."""
+
+    def __init__(
+        self,
+        plane: ControlPlane,
+        machines: Sequence[Machine],
+        archives: Sequence[Path],
+        dns_keeps_s: int,
+    ) -> None:
+        self.plane = plane
+        self.machines = {machine.name: machine for machine in machines}
+        home = plane.office.home
+        (home / "bin").mkdir()
+        (home / "bin/ticketingd").symlink_to(ticketingd_path())
+        (home / "deploy").symlink_to(ROOT / "deploy")
+        (home / "old-chart").symlink_to(released.export(OLD) / "deploy/helm")
+        kubelets.join(plane, machines, archives)
+        plane.serve_names(dns_keeps_s, machines[0].name)
+        _, self._install, configure = steps("install")
+        self.fetch_secret, variables = configure.splitlines()
+        self.client = Client(plane.office, variables)
+
+    def install(self, *values: str, chart: str = "deploy/helm") -> None:
+        self.plane.run(with_values(self._install.replace("deploy/helm", chart), *values))
+        self.plane.run(self.fetch_secret)
+
+    def pods(self) -> list[dict[str, Any]]:
+        done = self.plane.attempt(f"{KUBECTL} get pods --output json")
+        return list(json.loads(done.stdout)["items"])
+
+    def machine_of(self, slot: int) -> Machine:
+        return self.machines[self.pods()[slot]["spec"]["nodeName"]]
+
+    def metrics(self, pod: dict[str, Any]) -> str:
+        page = f"http://{pod['status'].get('podIP', 'localhost')}:5228/metrics"
+        return self.plane.attempt(f"curl --silent --noproxy '*' -m 10 {page}").stdout.decode()
+
+    def settle(self) -> None:
+        """Wait until all pods are ready, and all nodes are connected to each other."""
+
+        def is_well(pod: dict[str, Any]) -> bool:
+            conditions = {it["type"]: it["status"] for it in pod["status"].get("conditions", ())}
+            is_ready = (
+                conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
+            )
+            peers = r"(?m)^ticketing_raft_peer_up\S* 1"
+            return is_ready and len(re.findall(peers, self.metrics(pod))) == len(SLOTS) - 1
+
+        eventually(lambda: sum(map(is_well, self.pods())) == len(SLOTS), "all pods are well")
+
+    def leader(self) -> int:
+        (slot,) = re.findall(r"ticketing-(\d)\S* .* leader ", self.checked_nodes())
+        return int(slot)
+
+    def checked_nodes(self) -> str:
+        hosts = ",".join(f"ticketing-{slot}.ticketing-nodes.ticketing.svc" for slot in SLOTS)
+        variables = f"{self.client.variables} TICKETING_URL=ticketings://{hosts}"
+        return Client(self.plane.office, variables).check()
+
+    def give_lead(self, slot: int) -> None:
+        if (leader := self.leader()) != slot:
+            admin = f"{KUBECTL} exec ticketing-{leader} -- /ticketingd admin"
+            self.plane.run(f"{admin} transfer --to {slot}")
+        assert self.leader() == slot
+
+    def show(self) -> None:
+        """Print what explains a failure."""
+        logs = "logs --selector app.kubernetes.io/name=ticketing --prefix --tail 80"
+        for words in ("get pods,pvc --output wide", "get events", logs):
+            print(self.plane.attempt(f"{KUBECTL} {words}").stdout.decode(errors="replace"))
+
+
+class LockUser:
+    """A running `lock_user.py`."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self._process = process
+
+    def expect_no_loss(self, event: str) -> None:
+        """Check that the client has kept all its locks so far, and gets new ones."""
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        print(file=self._process.stdin, flush=True)
+        report = json.loads(self._process.stdout.readline())
+        print(f"{event}: grants paused for up to {report.pop('longest_pause_s')} s", flush=True)
+        assert report == {"has_grant": True, "lost": [], "stolen": [], "tokens_rise": True}, event
+
+
+@contextmanager
+def lock_user(release: Release, name: str) -> Iterator[LockUser]:
+    """Yield a client that holds locks whose keys begin with `name`."""
+    program = shlex.join([sys.executable, str(Path(__file__).with_name("lock_user.py")), name])
+    command = release.plane.office.command(f"{release.client.variables}\nexec {program}")
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
+        try:
+            user = LockUser(process)
+            user.expect_no_loss("the start")
+            yield user
+        finally:
+            process.kill()

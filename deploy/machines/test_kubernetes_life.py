@@ -1,0 +1,158 @@
+"""Follows kubernetes.md on real kubelets, while a client uses locks.
+
+A new cluster takes minutes, so each test takes one through several events.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+
+import pytest
+from chart import KUBECTL, OLD, SLOTS, Release, lock_user, steps, with_values
+from manual import choose_grace_and_token, steps_in
+
+from tools.machines.control_plane import control_plane, volume_of
+from tools.machines.images import released_image, ticketingd_image
+from tools.machines.kubelets import with_kubelet
+from tools.machines.machine import eventually, resumed
+from tools.machines.network import ADDRESSES, Office
+from tools.release.version import current
+
+ADMIN = "settings.TICKETING_ADMIN_LISTEN=127.0.0.1:5229"
+
+
+@pytest.fixture
+def release(office: Office, request: pytest.FixtureRequest) -> Iterator[Release]:
+    """The parameter says for how many seconds DNS keeps an address. kubeadm's default is 30."""
+    archives = [ticketingd_image(), released_image(OLD)]
+    states = {name: with_kubelet(office, name) for name in ADDRESSES}
+    with ExitStack() as stack:
+        plane = stack.enter_context(control_plane(office))
+        machines = [stack.enter_context(resumed(office, *state)) for state in states.items()]
+        made = Release(plane, machines, archives, getattr(request, "param", 30))
+        yield made
+        made.show()
+
+
+def upgrade(release: Release, tag: str) -> None:
+    command, _ = steps("upgrades")
+    release.plane.run(with_values(command, f"image.tag={tag}"))
+    release.settle()
+    for pod in release.pods():
+        (container,) = pod["spec"]["containers"]
+        assert container["image"] == f"ticketingd:{tag}"
+        assert container["readinessProbe"]["httpGet"]["path"].endswith("wait_for_peers_s=40")
+
+
+def change_secrets(release: Release) -> None:
+    prepare, rounds, look = steps("change-a-secret")
+    save, define = prepare.split("store()")
+    plane, keys = release.plane, ("clients", "nodes")
+
+    def reloads() -> list[int]:
+        log = plane.attempt(look).stdout.decode()
+        assert "reload_failed" not in log
+        return [len(re.findall(rf"pod/ticketing-{slot}/.* reloaded ", log)) for slot in SLOTS]
+
+    assert plane.attempt(f"KEY=clients\nstore(){define}{rounds.splitlines()[0]}").returncode
+    for key in keys:
+        plane.run(f"KEY={key}\n{save}")
+    before = plane.run("cat old-clients")
+    for done, line in enumerate(rounds.splitlines(), 1):
+        for key in keys:
+            plane.run(f"KEY={key}\nstore(){define}{line}")
+        eventually(lambda goal=done: min(reloads()) >= goal * len(keys), "all pods have reloaded")
+        # The client's file follows the Kubernetes secret, as a mounted one would.
+        plane.run(release.fetch_secret)
+    refused = f"{release.client.variables}\nTICKETING_SECRET={before} ticketing acquire k"
+    assert "secret" in plane.run(refused, code=77)
+
+
+def lose_volume(release: Release) -> None:
+    machine, plane = release.machine_of(1), release.plane
+    plane.run(*steps("lost-volumes"))
+    # A provisioner would now offer a new disk.
+    plane.run(
+        f"kubectl wait --for=jsonpath={{.status.phase}}=Released pv/{machine.name} --timeout 5m"
+    )
+    eventually(lambda: machine.attempt("findmnt /dev/vdb").returncode, "the disk is unmounted")
+    machine.run("wipefs --all /dev/vdb")
+    plane.run(f"kubectl delete pv {machine.name}")
+    plane.create(volume_of(machine.name))
+    release.settle()
+    assert "new_data_dir" in plane.run(f"{KUBECTL} logs ticketing-1")
+
+
+def test_an_old_release_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
+    release.install(f"image.tag={OLD}", chart="old-chart")
+    with lock_user(release, "held") as user:
+        upgrade(release, OLD)
+        user.expect_no_loss("the new chart with the old image")
+        change_secrets(release)
+        user.expect_no_loss("changed secrets")
+        # The chart has made the secrets, and must not bring the old ones back.
+        upgrade(release, current())
+        user.expect_no_loss("the new image")
+
+        machine = release.machine_of(release.leader())
+        machine.cut_power()
+        user.expect_no_loss("a power cut of the leader's machine")
+        machine.power_on()
+        release.settle()
+        user.expect_no_loss("the machine's return")
+
+        lose_volume(release)
+        user.expect_no_loss("a lost volume")
+    assert release.checked_nodes().count(" follower ") == 2
+
+
+def drain(release: Release, slots: Sequence[int]) -> None:
+    """Drain the machines of these slots, each as early as the disruption budget allows."""
+    addresses = {pod["status"]["podIP"] for pod in release.pods()}
+    for name in [release.machine_of(slot).name for slot in slots]:
+        release.plane.run(f"MACHINE={name}\n{steps('draining-machines')[0]}")
+    release.settle()
+    assert not addresses & {pod["status"]["podIP"] for pod in release.pods()}
+
+
+def recover_and_restore(release: Release) -> None:
+    plane, client = release.plane, release.client
+    token = client.take("before-the-backup")
+    plane.run(*steps("administration-and-recovery"))
+    client.take("after-the-backup")
+    stop, dry_run, recover, restore = steps_in("kubernetes-admin.yaml")
+    # A terminal goes on after a command that fails.
+    stop = f"set +e\n{choose_grace_and_token(token)}{stop}"
+    assert "term" in plane.run(stop + dry_run, code=2)
+
+    # The operator chooses slot 0, and forgets to take it out of the loop.
+    slip = plane.attempt(stop + recover.replace("on_volume 1", "on_volume 0"))
+    assert slip.returncode, slip.stdout
+    assert b"recovered:" not in slip.stdout
+    assert not release.pods()
+
+    assert "recovered:" in plane.run(stop + recover)
+    release.settle()
+    assert client.take("after-the-recovery") > token
+    client.expect_held("after-the-backup")
+
+    assert "restored:" in plane.run(stop + restore)
+    release.settle()
+    assert client.take("after-the-backup") > token
+    client.expect_held("before-the-backup")
+
+
+# An emulated pod starts so slowly that DNS would forget its old address before the next drain.
+@pytest.mark.parametrize("release", [90], indirect=True)
+def test_a_new_release_is_drained_recovered_and_restored(release: Release) -> None:
+    release.install("minReadySeconds=100", ADMIN)
+    with lock_user(release, "held") as user:
+        for slots in (SLOTS, SLOTS[::-1]):
+            release.give_lead(slots[-1])
+            drain(release, slots)
+            user.expect_no_loss(f"drains in the order {list(slots)}")
+    recover_and_restore(release)
+    with lock_user(release, "later"):
+        assert release.checked_nodes().count(" follower ") == 2

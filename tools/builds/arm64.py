@@ -1,0 +1,45 @@
+"""Builds the Debian package for arm64, and a script that runs its program under emulation."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+
+from tools.builds.environments import ROOT, WORK
+from tools.builds.toolchains import ARM64_TOOLS, RUST_FOR_ARM64, missing
+
+FOLDER = WORK / "arm64"
+PACKAGES = FOLDER / "packages"
+PROGRAM = FOLDER / "unpacked/usr/bin/ticketingd"
+EMULATED = FOLDER / "ticketingd"
+"""The script. It takes the program's arguments."""
+
+
+def lacks() -> str:
+    """Return what must be installed first, or "" if nothing is missing."""
+    names = ", ".join(tool.name for tool in missing(ARM64_TOOLS))
+    return names and f"missing: {names}; run ./nox -s toolchains -- before-release"
+
+
+def build() -> None:
+    """Build the package and unpack it. Raise SystemExit if a tool is missing."""
+    if problem := lacks():
+        raise SystemExit(problem)
+    variables = os.environ | {
+        "PATH": f"{RUST_FOR_ARM64 / 'bin'}{os.pathsep}{os.environ['PATH']}",
+        "TICKETINGD_TARGET": "aarch64-unknown-linux-gnu",
+        "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER": "aarch64-linux-gnu-gcc",
+        "CARGO_TARGET_DIR": str(FOLDER / "target"),
+    }
+    shutil.rmtree(PACKAGES, ignore_errors=True)
+    subprocess.run([ROOT / "deploy/package/build", PACKAGES], env=variables, check=True)
+    (package,) = PACKAGES.glob("*.deb")
+    subprocess.run(["dpkg-deb", "--extract", package, FOLDER / "unpacked"], check=True)
+    EMULATED.write_text(f'#!/bin/sh\nexec qemu-aarch64-static {shlex.quote(str(PROGRAM))} "$@"\n')
+    EMULATED.chmod(0o755)
+
+
+if __name__ == "__main__":
+    build()
