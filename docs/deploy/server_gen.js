@@ -272,7 +272,7 @@ const SERVER = {
     "RestrictRealtime=true",
     "RestrictSUIDSGID=true",
     "SystemCallArchitectures=native",
-    "SystemCallErrorNumber=EPERM",
+    "SystemCallErrorNumber=ENOSYS",
     "SystemCallFilter=@system-service",
     "SystemCallFilter=~@privileged",
     "",
