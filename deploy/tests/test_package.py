@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
-from containers import DEPLOY
+from containers import DEPLOY, START_TIMEOUT_S
 from settings_file import SettingsFile
+from tests.programs.refusals import strace
+from ticketing_server.driver.environment import clean_environment
+from ticketing_server.testing import ServerProcess
 
 from tools.builds import released
 
@@ -18,7 +23,7 @@ LINE = "TICKETING_DATA_DIR=/var/lib/ticketing\n"
 
 
 def test_the_units_differ_only_in_their_program_and_its_check_of_the_settings() -> None:
-    check = re.compile(r"(?m)^(#|ExecStartPre=|StandardInput=|Environment=\w+_ON_STDIN=).*\n")
+    check = re.compile(r"(?m)^(#|ExecStartPre=|Standard\w+=|Environment=\w+_ON_STDIN=).*\n")
     packaged, by_hand = (check.sub("", unit.read_text()) for unit in UNITS)
     assert packaged == by_hand.replace("/usr/local/bin/ticketing-server", "/usr/bin/ticketingd")
     assert set(re.findall(r"(?m)^Exec\w+=(\S+)", packaged)) == {"/bin/sh", "/usr/bin/ticketingd"}
@@ -26,6 +31,27 @@ def test_the_units_differ_only_in_their_program_and_its_check_of_the_settings() 
     assert "\nExecReload=/usr/bin/ticketingd --check-files\n" in packaged
     # A default directory would be empty on a machine whose own setting got lost.
     assert not re.search(r"(?m)^Environment=|--data-dir", packaged)
+
+
+def test_a_unit_that_redirects_its_input_names_its_output() -> None:
+    """Before systemd 245, the output would go to the input's file, which is open for reading."""
+    texts = [unit.read_text() for unit in DEPLOY.glob("*/*.service")]
+    (redirected,) = (text for text in texts if "\nStandardInput=" in text)
+    assert "\nStandardOutput=journal\n" in redirected
+
+
+@pytest.mark.parametrize("unit", UNITS, ids=lambda it: it.parent.name)
+def test_a_server_starts_although_systemd_239_filters_newer_system_calls(
+    unit: Path, daemon: Path, tmp_path: Path
+) -> None:
+    (error,) = re.findall(r"(?m)^SystemCallErrorNumber=(.*)", unit.read_text())
+    newer = "?clone3,?close_range,?epoll_pwait2,?faccessat2,?openat2,?rseq"
+    server = ServerProcess(data_dir=str(tmp_path / "data"))
+    program = [str(daemon)] if unit is UNITS[0] else server.program
+    # With -D, the server is this process's child, and gets its signals.
+    server.program = [*strace(newer, f"error={error}", "-D"), *program]
+    with server:
+        assert server.alive
 
 
 @pytest.mark.parametrize(
@@ -89,6 +115,8 @@ def test_a_lost_data_directory_is_refused_unless_it_is_set_elsewhere(file, text)
         (2, file.ask("data-dir")),
     ):
         assert (done.returncode, "line 3: TICKETING_DATA_DIR " in done.stderr) == (code, True)
+        # With any of these lines as a comment, the server would start in memory.
+        assert "#" not in done.stderr
         assert "hunter2" not in done.stdout + done.stderr
 
 
@@ -120,6 +148,7 @@ def test_a_slip_is_named_without_its_value(file, text, code, said) -> None:
     file.write(text)
     done = file.start()
     assert (done.returncode, said in done.stderr) == (code, True), done.stderr
+    assert "put #" not in done.stderr
     assert "hunter2" not in done.stdout + done.stderr
 
 
@@ -140,6 +169,41 @@ def test_a_file_that_systemd_cannot_read_is_reported(file) -> None:
     for encoding in ("utf-16", "latin-1"):
         file.path.write_text("TICKETING_DATA_DIR=/é\n", encoding)
         assert "save it as UTF-8" in file.ask("check").stderr
+
+
+@pytest.mark.parametrize("source", ["package/environment", "../docs/settings.md"])
+def test_the_recommended_check_finds_wrong_lines_and_wrong_values(file, source) -> None:
+    text = (DEPLOY / source).read_text()
+    command = re.search(r"ticketingd environment check [^`\n]*", text)[0]
+    script = command.replace("/etc/ticketing", ".").replace("ticketingd ", f"'{file.daemon}' ")
+    for line, code, said in (
+        ("TICKETING_RESTART_GRACE=30s", 0, ""),
+        ("TICKETING_RESTART_GRACE=30", 2, "TICKETING_RESTART_GRACE must be a duration"),
+        ("TICKETING_RESTART_GRACE: 30s", 2, "line 1: TICKETING_RESTART_GRACE is not set"),
+        ("TICKETING_SECRET_FILE=/no/secret", 2, "/no/secret"),
+    ):
+        file.write(f"{line}\nTICKETING_DATA_DIR=data\n")
+        done = subprocess.run(
+            script, shell=True, env={}, cwd=file.path.parent, capture_output=True, text=True
+        )
+        assert (done.returncode, said in done.stderr) == (code, True), line + done.stderr
+    assert os.listdir(file.path.parent) == ["environment"]
+
+
+def test_a_command_that_is_run_gets_the_signals_and_gives_the_exit_code(file) -> None:
+    file.write("CODE=7\n")
+    script = (
+        "import os, signal; signal.signal(15, lambda *_: os._exit(int(os.environ['CODE'])));"
+        " print(flush=True); input()"
+    )
+    words = [file.daemon, "environment", "run", file.path, sys.executable, "-c", script]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(words, env=clean_environment(), **pipes) as process:
+        process.stdout.readline()
+        process.send_signal(signal.SIGTERM)
+        assert process.wait(START_TIMEOUT_S) == 7
+    missing = file.ask("run", "/no/program")
+    assert (missing.returncode, "can't be run: No such file" in missing.stderr) == (2, True)
 
 
 def test_a_build_against_an_old_glibc_is_refused(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ mod slips;
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 
 use ticketing_node::explain;
 
@@ -40,7 +40,9 @@ Reads a settings file, such as /etc/ticketing/environment, as systemd does. It d
 
   check     list the lines that won't take effect as written, and exit with 2 if there are any
   data-dir  print the data directory, or exit with 2 if the file sets none
-  run       run a command with the file's variables";
+  run       run a command with the file's variables
+
+To check the values too, run: ticketingd environment run FILE ticketingd --check-files";
 
 /// Return the warnings about the file that the unit has passed, or an error if starting is unsafe.
 pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
@@ -63,11 +65,7 @@ pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
     let Some(&name) = unset.flat_map(|(names, _)| *names).find(|name| is_lost(name)) else { return Ok(warnings) };
     let danger =
         if name == "data-dir" { "grant keys that are still held" } else { "admit callers that it must refuse" };
-    Err(wrong!(
-        "{}\nwithout {}, the server would {danger}; correct that line, or put # before it",
-        warnings.join("\n"),
-        variable(name)
-    ))
+    Err(wrong!("{}\nwithout {}, the server would {danger}; correct that line", warnings.join("\n"), variable(name)))
 }
 
 /// Run `ticketingd environment`, and return what to print.
@@ -81,12 +79,23 @@ pub fn run(words: &[OsString]) -> Result<Option<String>, Failure> {
         [command, path] if command == "data-dir" => Ok(Some(data_dir(path.as_ref())?)),
         [command, path, program, rest @ ..] if command == "run" => {
             let file = read(path.as_ref())?;
-            let status = Command::new(program).args(rest).envs(reader::variables(&file)).status();
+            let status = hand_over_to(Command::new(program).args(rest).envs(reader::variables(&file)));
             let status = status.map_err(|error| wrong!("{program:?} can't be run: {}", explain(&error)))?;
             status.success().then_some(None).ok_or(Failure::Logged(status.code().unwrap_or(1) as u8))
         }
         _ => Err(Failure::Settings(format!("environment needs a command and a file\n{USAGE}"))),
     }
+}
+
+/// Replace this process, so that the command gets its signals.
+#[cfg(unix)]
+fn hand_over_to(command: &mut Command) -> io::Result<ExitStatus> {
+    Err(std::os::unix::process::CommandExt::exec(command))
+}
+
+#[cfg(not(unix))]
+fn hand_over_to(command: &mut Command) -> io::Result<ExitStatus> {
+    command.status()
 }
 
 fn read(path: &Path) -> Checked<String> {

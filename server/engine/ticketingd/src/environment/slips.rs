@@ -68,7 +68,8 @@ fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
     }
     let Some(meant) = misspelled(name, known).or_else(|| mentioned(name, known)).filter(|_| !visible.starts_with("//"))
     else {
-        return Some(Slip::new(line, "systemd ignores this line; write NAME=value, or put # before a comment"));
+        // The line may hold the value of the data directory or of a secret, so don't suggest making it a comment.
+        return Some(Slip::new(line, "systemd ignores this line, because it isn't NAME=value"));
     };
     let advice = match name.is_ascii() {
         true => format!("begin it with exactly {meant}="),
