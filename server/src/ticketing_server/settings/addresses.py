@@ -84,6 +84,8 @@ def parse_address(text: str) -> Address:
         if len(path.encode()) > 107 or "\0" in path:
             raise ValueError("the path of a Unix socket can have at most 107 bytes, without NUL")
         return Address(path=path)
+    if "://" in text:
+        raise ValueError("it is a URL; write only its host and port")
     host, colon, port_text = text.rpartition(":")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]

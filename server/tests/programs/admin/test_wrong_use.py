@@ -26,6 +26,14 @@ def test_wrong_words_are_one_line(tool: Tool) -> None:
     assert "(got 'here': " in tool.refusal(USAGE, "status", "--address", "here")
 
 
+@pytest.mark.parametrize(
+    "url", ["http://127.0.0.1:5229", "https://[::1]:5229/", "grpc://localhost"]
+)
+def test_an_address_that_is_a_url_is_named_as_such(tool: Tool, url: str) -> None:
+    said = tool.refusal(USAGE, "status", "--address", url)
+    assert said.endswith(f"(got '{url}': it is a URL; write only its host and port)")
+
+
 def test_a_server_that_does_not_answer_is_given_up(tool: Tool) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         where = f"127.0.0.1:{silent.getsockname()[1]}"

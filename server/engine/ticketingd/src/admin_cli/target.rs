@@ -112,6 +112,7 @@ fn address(options: &Options) -> Result<Address, Error> {
                 Ok(()) if path.starts_with('/') => ": the path of a Unix socket can have at most 107 bytes",
                 Ok(()) => ": the path of a Unix socket must begin with /",
             },
+            _ if text.contains("://") => ": it is a URL; write only its host and port",
             (_, None | Some(("", _))) => ": it needs a host and a port",
             (_, Some((host, _))) if host.contains(':') && !host.starts_with('[') => {
                 ": an IPv6 address must be in brackets"
