@@ -51,3 +51,25 @@ def test_a_follower_that_falls_far_behind_is_not_ready(monkeypatch: pytest.Monke
     assert "catching up" in reasons[-1]
     host.sync()
     assert host.node.readiness.why_not() == ""
+
+
+def test_a_follower_is_behind_until_it_has_what_it_missed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(readiness, "BEHIND_ENTRIES_MAX", 5)
+    network = founded()
+    leader = network.leader()
+    host = leader.followers()[0]
+    network.isolate(host)
+    for client in range(1, 10):
+        leader.welcome(client)
+        network.settle()
+    reasons, turn = [], host.turn
+
+    def watched_turn() -> None:
+        turn()
+        reasons.append(host.node.readiness.why_behind("the disk is full"))
+
+    monkeypatch.setattr(host, "turn", watched_turn)
+    network.heal()
+    network.run(SECOND)
+    assert "it is still catching up" in reasons
+    assert (reasons[-1], host.node.replica.index) == ("", leader.node.replica.index)

@@ -74,6 +74,11 @@ pub trait Backend {
         true
     }
 
+    /// Return why a follower isn't applying what its leader commits.
+    fn why_behind(&self) -> Option<&str> {
+        None
+    }
+
     /// Ask for the file of a snapshot that covers all entries applied so far. A turn must follow.
     fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {
         None

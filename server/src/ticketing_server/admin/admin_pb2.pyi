@@ -288,12 +288,14 @@ class TakeSnapshotResponse(_Message):
     state: AppliedState
     size: int
     data: bytes
+    behind: str
     def __init__(
         self,
         *,
         state: AppliedState | None = ...,
         size: int | None = ...,
         data: bytes | None = ...,
+        behind: str | None = ...,
     ) -> None: ...
 
 class DrainRequest(_Message):

@@ -49,6 +49,19 @@ class Readiness:
         ):
             self._caught_up_at = applied
 
+    def why_behind(self, full_cause: str) -> str:
+        """Return why a follower isn't applying what its leader commits, or "" if it is.
+
+        `full_cause` is why its log can't grow.
+        """
+        raft = self._raft
+        if raft.role == LEADER:
+            return ""
+        if raft.is_full:
+            # The leader sends no entries to such a node, so the node can't tell how many it lacks.
+            return full_cause
+        return "it is still catching up" if raft.is_voter and self._caught_up_at is None else ""
+
     def why_not(self) -> str:
         """Return why the node doesn't yet count towards a majority, or "" if it does."""
         raft = self._raft

@@ -310,7 +310,7 @@ class NodeDriver:
             self.node.log_gone(self._begin_turn())
             self._run(self.health.log_gone())
         elif isinstance(error, OSError):
-            self._fail(EXIT_DISK, f"{self._path} can't be written: {explain(error)}")
+            self._fail(EXIT_DISK, f"{self._path} can't be written: {self.health.explain(error)}")
         else:
             self._fail(EXIT_BUG, f"the log failed: {type(error).__name__}: {error}")
 
@@ -453,7 +453,7 @@ class NodeDriver:
             self.snapshots.add(int((time.monotonic() - begun_s) * 1e9))
             self._log("info", "snapshot", {"index": snapshot.index, "bytes": size}, "")
         else:
-            text = f"the snapshot can't be stored in {self._path}: {explain(error)}"
+            text = f"the snapshot can't be stored in {self._path}: {self.health.explain(error)}"
             self._log("error", "snapshot_failed", {"index": snapshot.index}, text)
         self._interpreter.snapshot_written(self.node, snapshot, error is None, self._begin_turn())
         self._space.reserved_bytes = self.node.reserved_bytes

@@ -103,6 +103,10 @@ class NodeHealth:
         missing = set(range(len(place.addresses))) - self.met_slots - {place.slot}
         return f"the node in slot {min(missing)} has not connected yet" if missing else ""
 
+    def explain(self, error: OSError) -> str:
+        """Return why a write to the data directory has failed."""
+        return explain(error) + inode_hint(self._path, error)
+
     def not_sent(self, problem: str) -> None:
         """Record that a follower is disconnected, because what it needs can't be read for now."""
         self._unsent = f"a follower can't catch up, because {problem}", clock_ns() + _UNSENT_FOR_NS
@@ -200,10 +204,11 @@ class NodeHealth:
             cause = f"no log file can be created ({explain(error)})"
             text = f"no log file can be created in {self._path}: {explain(error)}"
         elif error is not None:
-            text += inode_hint(self._path, error)
+            hint = inode_hint(self._path, error)
+            cause, text = cause + hint, text + hint
         if not is_full:
             text = "the log can grow again"
-            if self._node.serving.full_cause == DISK_FULL:
+            if self._node.serving.full_cause.startswith(DISK_FULL):
                 text = "there is disk space for the log again"
         self._log("error" if is_full else "info", "disk_full", {"full": is_full}, text)
         return cause

@@ -1,4 +1,4 @@
-"""Tests what `snapshot` does on a node that has no leader, or has only just started."""
+"""Tests what `snapshot` does on a node that has no leader, can't follow it, or has just started."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from ticketing_server.cluster import snapshot_file
 
 from tests.patience import wait_until_ready
 from tests.programs.admin_tool import Tool, at, give_lead
+from tests.programs.full_follower import with_a_full_follower
 from tests.programs.servers import ADMIN, Cluster, status
 
 pytestmark = pytest.mark.slow
@@ -28,10 +29,14 @@ def cluster(program: list[str], tool: Tool, tmp_path: Path) -> Iterator[Cluster]
         words = ("snapshot", str(tmp_path / "empty"), *at(made.nodes[2]))
         eventually(lambda: tool.captured(*words)[0] == DONE, "the node takes a snapshot")
         eventually(lambda: any(tmp_path.glob("2/snapshot-*-????????")), "the snapshot is stored")
-        with ticketing.sync.connect(made.url) as client:
-            client.acquire("held", lease=3600, wait_timeout=WAIT_S).hand_over()
+        hold(made, "held")
         eventually(lambda: status(made.nodes[2])["tickets"], "the node has the ticket")
         yield made
+
+
+def hold(cluster: Cluster, key: str) -> None:
+    with ticketing.sync.connect(cluster.url) as client:
+        client.acquire(key, lease=3600, wait_timeout=WAIT_S).hand_over()
 
 
 def tickets_in(backup: Path) -> int:
@@ -82,3 +87,19 @@ def test_a_node_that_has_lost_its_leader_warns(
 
     assert warning in report_of_a_pipe()
     assert json.loads(report_of_a_pipe("--json"))["warning"] in warning
+
+
+def test_a_follower_with_a_full_disk_warns(program: list[str], tool: Tool, tmp_path: Path) -> None:
+    with with_a_full_follower(program, tmp_path) as (cluster, ballast):
+        hold(cluster, "missed")
+        where = at(cluster.nodes[2])
+        code, out, err = tool.captured("snapshot", str(tmp_path / "old"), "--json", *where)
+        assert code == DONE, err
+        assert "warning: this node isn't keeping up with its leader (the disk is full)" in err
+        assert json.loads(out)["warning"] in err
+        tool.output("snapshot", str(tmp_path / "leader"), *at(cluster.nodes[0]))
+        assert tickets_in(tmp_path / "leader") == tickets_in(tmp_path / "old") + 1
+
+        ballast.unlink()
+        wait_until_ready(*cluster.nodes)
+        assert "warning" not in tool.from_json("snapshot", str(tmp_path / "new"), *where)

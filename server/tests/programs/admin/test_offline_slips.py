@@ -99,9 +99,16 @@ def test_a_compressed_backup_is_named_as_such(tool: Tool, tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-def test_a_disk_without_inodes_is_named_as_such(tool: Tool, tmp_path: Path) -> None:
-    with small_disk(tmp_path / "disk", 64, files=3) as disk:
-        words = [*disk.prefix, *tool.command(), *RESTORE, "--data-dir", tmp_path / "disk/data"]
+@pytest.mark.parametrize(
+    ("command", "inodes"),
+    [([*RESTORE, "--data-dir"], 3), (["snapshot", "--address=unix:/no/server"], 1)],
+    ids=["restore", "snapshot"],
+)
+def test_a_disk_without_inodes_is_named_as_such(
+    tool: Tool, command: list[str], inodes: int, tmp_path: Path
+) -> None:
+    with small_disk(tmp_path / "disk", 64, files=inodes) as disk:
+        words = [*disk.prefix, *tool.command(), *command, tmp_path / "disk/data"]
         done = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == DISK
     assert "no free inodes" in done.stderr

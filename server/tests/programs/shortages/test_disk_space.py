@@ -13,7 +13,7 @@ from ticketing_server.cluster.entries import REQUESTS_MAX
 from ticketing_server.protocol import constants_gen as c
 
 from tests.patience import readiness, wait_until_ready
-from tests.programs.admin_tool import PYTHON_TOOL, back_up
+from tests.programs.admin_tool import PYTHON_TOOL, at, back_up
 from tests.programs.durable_servers import (
     FILLER,
     KEEPS_WAITERS,
@@ -26,7 +26,7 @@ from tests.programs.durable_servers import (
 from tests.programs.flood import acquire, cancel, flooder, long_keys
 from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import injected
-from tests.programs.servers import Cluster, Server, gauge, run, state
+from tests.programs.servers import ADMIN, Cluster, Server, gauge, run, state
 from tests.programs.small_disks import MIB, directory_bound, small_disk
 
 pytestmark = pytest.mark.slow
@@ -58,7 +58,7 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 24) as disk,
-        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
+        durable([*disk.prefix, *program], tmp_path / "disk/data", **ADMIN) as server,
     ):
         assert answer(server, b"before") == c.REPLY_GRANTED
         ballast = disk.fill()
@@ -66,6 +66,7 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
         assert readiness(server) == "the disk is full"
         eventually(lambda: gauge(server, "wal_room_bytes") == 0, "the metric shows it")
         eventually(lambda: "the snapshot can't be stored" in server.log, "that is logged too")
+        assert "warning" not in PYTHON_TOOL.from_json("snapshot", f"{tmp_path}/backup", *at(server))
         for _ in range(REQUESTS_MAX // 2):
             flooder(server).close()
         assert gauge(server, "raft_proposals_pending") < 10
@@ -97,13 +98,20 @@ def test_a_log_that_cannot_grow_for_lack_of_inodes_says_so(
 ) -> None:
     with (
         small_disk(tmp_path / "disk", 200, files=20) as disk,
-        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
+        durable([*disk.prefix, *program], tmp_path / "disk/data", **ADMIN) as server,
     ):
+        assert answer(server, b"before") == c.REPLY_GRANTED
         with suppress(OSError):
             for number in range(20):
                 (disk.inside / str(number)).touch()
+        PYTHON_TOOL.output("snapshot", str(tmp_path / "backup"), *at(server))
+        assert "no free inodes" in server.logs("the snapshot can't be stored")
         fill_log(server, lambda: NO_SPACE in server.log)
         assert "no free inodes" in server.logged(NO_SPACE)
+        eventually(lambda: "no free inodes" in readiness(server), "/readyz says so too")
+        for file in disk.inside.glob("[0-9]*"):
+            file.unlink()
+        server.logs("there is disk space for the log again")
 
 
 def test_a_disk_that_is_too_small_for_the_limits_draws_a_warning(

@@ -262,6 +262,11 @@ impl<S> ClusterNode<S> {
         self.readiness.has_been_current
     }
 
+    /// Return why a follower isn't applying what its leader commits.
+    pub fn why_behind(&self) -> Option<&str> {
+        self.readiness.why_behind(&self.raft, &self.serving.mode.full_cause)
+    }
+
     pub fn is_making_snapshot(&self) -> bool {
         self.snapshots.is_under_way()
     }

@@ -33,6 +33,18 @@ impl Readiness {
         };
     }
 
+    /// Return why a follower isn't applying what its leader commits. `full_cause` is why its log can't grow.
+    pub(super) fn why_behind<'a>(&self, raft: &Raft, full_cause: &'a str) -> Option<&'a str> {
+        if raft.is_leader() {
+            None
+        } else if raft.is_full {
+            // The leader sends no entries to such a node, so the node can't tell how many it lacks.
+            Some(full_cause)
+        } else {
+            (raft.is_voter() && self.caught_up_at.is_none()).then_some("it is still catching up")
+        }
+    }
+
     /// Return why the node doesn't yet count towards a majority.
     pub fn why_not(&self, raft: &Raft) -> Option<String> {
         if !raft.is_voter() {

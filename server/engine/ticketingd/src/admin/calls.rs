@@ -66,6 +66,7 @@ enum State {
     Transferring(pb::AppliedState),
     Snapshot {
         before: pb::AppliedState,
+        behind: String,
         file: SnapshotWaiter,
         until_ns: u64,
     },
@@ -173,7 +174,7 @@ impl Call {
     fn take_snapshot(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::TakeSnapshotRequest {} = self.decode()?;
         // Report the state from before the snapshot, because later changes may be missing from it.
-        let before = host.state();
+        let (before, behind) = (host.state(), host.core.why_behind().unwrap_or_default().into());
         if !host.core.has_been_current() {
             let is_alone = before.role() == Role::Alone;
             return Err(Code::Aborted.because(if is_alone { LOG_NOT_APPLIED } else { NO_LEADER_YET }));
@@ -183,7 +184,7 @@ impl Call {
             return Err(Code::FailedPrecondition.because(text));
         };
         self.log(host, "take_snapshot", Vec::new(), "");
-        Ok(State::Snapshot { before, file, until_ns: host.now + SNAPSHOT_TIMEOUT_NS })
+        Ok(State::Snapshot { before, behind, file, until_ns: host.now + SNAPSHOT_TIMEOUT_NS })
     }
 
     fn go_on(&mut self, host: &Host<impl Backend>) -> Result<Progress, Refusal> {
@@ -214,8 +215,8 @@ impl Call {
                 return Err(Code::Aborted.because(text));
             }
             State::Transferring(state) => Some(done(pb::TransferLeadResponse { state: Some(state.clone()) })),
-            State::Snapshot { before, file, until_ns } => match file.try_recv() {
-                Ok(Ok(file)) => Some(Progress::Done(Response::backup(before.clone(), file))),
+            State::Snapshot { before, behind, file, until_ns } => match file.try_recv() {
+                Ok(Ok(file)) => Some(Progress::Done(Response::backup(before.clone(), behind.clone(), file))),
                 Ok(Err(why)) => return Err(Code::Aborted.because(format!("{why}; see the server's log"))),
                 Err(TryRecvError::Empty) if host.now < *until_ns => Some(Progress::Pending(*until_ns)),
                 Err(_) => return Err(Code::Aborted.because("the snapshot took too long; see the server's log")),

@@ -296,6 +296,8 @@ pub struct TakeSnapshotResponse {
     pub size: u64,
     #[prost(bytes = "vec", tag = "3")]
     pub data: Vec<u8>,
+    #[prost(string, tag = "4")]
+    pub behind: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

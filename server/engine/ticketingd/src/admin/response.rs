@@ -68,8 +68,8 @@ impl Response {
         Response::new("200 OK", STREAM, &envelope(END_OF_STREAM, end.as_bytes(), 0), true)
     }
 
-    pub(super) fn backup(state: AppliedState, file: File) -> Self {
-        let first = TakeSnapshotResponse { state: Some(state), size: file.len() as u64, data: Vec::new() };
+    pub(super) fn backup(state: AppliedState, behind: String, file: File) -> Self {
+        let first = TakeSnapshotResponse { state: Some(state), size: file.len() as u64, data: Vec::new(), behind };
         let mut backup = Backup { file, sent: 0, chunk_end: 0 };
         let start = Response::new("200 OK", STREAM, &backup.begin_chunk(&first), false);
         Response { backup: Some(backup), ..start }

@@ -16,9 +16,10 @@ use super::online::done;
 use super::options::Options;
 use super::target::Target;
 use super::text::quoted;
-use crate::admin::messages_gen::{AppliedState, Method, Mode, TakeSnapshotResponse};
+use crate::admin::messages_gen::{Method, Mode, TakeSnapshotResponse};
 use crate::driver::os::system::random;
 use crate::failure::lacks_descriptors;
+use crate::settings::permissions::inode_hint;
 
 const TIMEOUT_S: u64 = 600;
 const NO_LEADER: &str =
@@ -31,53 +32,70 @@ pub fn snapshot(options: &Options) -> Result<String, Error> {
         if io::stdout().is_terminal() {
             return Err(Exit::Usage.because("standard output is a terminal; redirect it to a file or a pipe"));
         }
-        let (state, data) = receive(target)?;
+        let (first, data) = receive(target)?;
         write_to_output(&data).map_err(|error| {
             let cause = explain(&error);
             Exit::Disk.because(format!("standard output can't be written ({cause}), so the backup is incomplete"))
         })?;
-        _ = io::stderr().write_all(report(options, state, data.len(), "standard output").as_bytes());
+        _ = io::stderr().write_all(report(options, first, data.len(), "standard output").as_bytes());
         return Ok(String::new());
     };
     let refusal = |error: io::Error| {
         let advice = if lacks_descriptors(&error) { "" } else { "; choose another file" };
-        Exit::Disk.because(format!("{} can't be written ({}){advice}", quoted(path), explain(&error)))
+        let cause = explain(&error) + inode_hint(path, &error);
+        Exit::Disk.because(format!("{} can't be written ({cause}){advice}", quoted(path)))
     };
     // A wrong path is reported before the server does any work.
     refuse_if_taken(path).and_then(|()| Part::create(path)).map_err(refusal)?;
-    let (state, data) = receive(target)?;
+    let (first, data) = receive(target)?;
     interrupts::defer(|| Part::create(path)?.publish(&data, path)).map_err(refusal)?;
-    Ok(report(options, state, data.len(), &readable(path.as_os_str().as_encoded_bytes())))
+    Ok(report(options, first, data.len(), &readable(path.as_os_str().as_encoded_bytes())))
 }
 
-/// Return the report, and print a warning if the node had no leader.
-fn report(options: &Options, state: Option<AppliedState>, size: usize, place: &str) -> String {
+/// Return the report, and print a warning if the backup may lack tickets.
+fn report(options: &Options, first: TakeSnapshotResponse, size: usize, place: &str) -> String {
     let text = format!("wrote {size} bytes to {place}");
-    if state.as_ref().is_none_or(|state| state.mode() != Mode::Cluster || !state.leader.is_empty()) {
-        return done(options, &state, &text, |json| json.with("size", size));
-    }
+    let Some(warning) = warning(&first) else {
+        return done(options, &first.state, &text, |json| json.with("size", size));
+    };
     // The report of a piped backup goes to standard error, and must remain valid JSON.
     if options.backup.is_some() || !options.json {
-        _ = writeln!(io::stderr(), "ticketingd admin: warning: {NO_LEADER}");
+        _ = writeln!(io::stderr(), "ticketingd admin: warning: {warning}");
     }
-    done(options, &state, &text, |json| json.with("size", size).with("warning", NO_LEADER))
+    done(options, &first.state, &text, |json| json.with("size", size).with("warning", warning.as_str()))
 }
 
-fn receive(target: Target) -> Result<(Option<AppliedState>, Vec<u8>), Error> {
-    let (mut state, mut expected, mut data) = (None, 0, Vec::new());
-    Calls::open(target)?.stream(Method::TakeSnapshot, |answer: TakeSnapshotResponse| {
+fn warning(first: &TakeSnapshotResponse) -> Option<String> {
+    let state = first.state.as_ref().filter(|state| state.mode() == Mode::Cluster)?;
+    if state.leader.is_empty() {
+        return Some(NO_LEADER.into());
+    }
+    (!first.behind.is_empty()).then(|| {
+        format!(
+            "this node isn't keeping up with its leader ({}), so the backup may lack tickets; keep your earlier \
+             backups, and use another node",
+            first.behind
+        )
+    })
+}
+
+/// Return the first answer without its data, and the whole backup.
+fn receive(target: Target) -> Result<(TakeSnapshotResponse, Vec<u8>), Error> {
+    let (mut first, mut data) = (TakeSnapshotResponse::default(), Vec::new());
+    Calls::open(target)?.stream(Method::TakeSnapshot, |mut answer: TakeSnapshotResponse| {
+        data.append(&mut answer.data);
         if answer.state.is_some() {
-            (state, expected) = (answer.state, answer.size);
+            first = answer;
         }
-        data.extend(answer.data);
     })?;
+    let expected = first.size;
     // The table isn't loaded, because in a container that memory would count against the server's limit.
     let problem = match snapshot_file::decode(&data) {
         _ if data.is_empty() || data.len() as u64 != expected => {
             format!("only {} of {expected} bytes arrived", data.len())
         }
         Err(problem) => format!("the backup can't be used ({problem})"),
-        Ok(_) => return Ok((state, data)),
+        Ok(_) => return Ok((first, data)),
     };
     Err(Exit::NoAnswer.because(format!("{problem}, so no file was written; try again")))
 }

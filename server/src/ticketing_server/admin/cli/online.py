@@ -22,6 +22,7 @@ from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, USAGE, AdminError
 from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.logger import readable
+from ticketing_server.settings.permissions import inode_hint
 
 PAGE_MAX = 5_000
 _RELEASES_AT_ONCE = 8
@@ -157,40 +158,53 @@ def snapshot(options: Namespace) -> str:
     path: Path | None = options.file
     to = _patient(options, _SNAPSHOT_TIMEOUT_S)
     if path is None:
-        state, size = _to_output(to)
-        print(_backup_report(options, state, size, "standard output"), end="", file=sys.stderr)
+        first, size = _to_output(to)
+        print(_backup_report(options, first, size, "standard output"), end="", file=sys.stderr)
         return ""
     with _refusing_disk(path):
         _refuse_if_taken(path)
         with Calls(to) as calls, _open_part(path) as file:
             part = Path(file.name)
             try:
-                state, data = _receive(calls)
+                first, data = _receive(calls)
                 file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
                 _publish(part, path)
             finally:
                 part.unlink(missing_ok=True)
-    return _backup_report(options, state, len(data), readable(str(path)))
+    return _backup_report(options, first, len(data), readable(str(path)))
 
 
-def _backup_report(options: Namespace, state: pb.AppliedState, size: int, place: str) -> str:
-    """Return the report, and print a warning if the node had no leader."""
+def _backup_report(
+    options: Namespace, first: pb.TakeSnapshotResponse, size: int, place: str
+) -> str:
+    """Return the report, and print a warning if the backup may lack tickets."""
     text = f"wrote {size} bytes to {place}"
-    if state.mode != pb.MODE_CLUSTER or state.leader:
-        return _done(options, state, text, size=size)
+    if not (warning := _backup_warning(first)):
+        return _done(options, first.state, text, size=size)
     # The report of a piped backup goes to standard error, and must remain valid JSON.
     if options.file is not None or not options.json:
-        print(f"ticketing-admin: warning: {_NO_LEADER}", file=sys.stderr)
-    return _done(options, state, text, size=size, warning=_NO_LEADER)
+        print(f"ticketing-admin: warning: {warning}", file=sys.stderr)
+    return _done(options, first.state, text, size=size, warning=warning)
 
 
-def _to_output(to: Target) -> tuple[pb.AppliedState, int]:
+def _backup_warning(first: pb.TakeSnapshotResponse) -> str:
+    if first.state.mode != pb.MODE_CLUSTER:
+        return ""
+    if not first.state.leader:
+        return _NO_LEADER
+    return first.behind and (
+        f"this node isn't keeping up with its leader ({first.behind}), so the backup may lack"
+        " tickets; keep your earlier backups, and use another node"
+    )
+
+
+def _to_output(to: Target) -> tuple[pb.TakeSnapshotResponse, int]:
     if sys.stdout.isatty():
         raise AdminError("standard output is a terminal; redirect it to a file or a pipe", USAGE)
     with Calls(to) as calls:
-        state, data = _receive(calls)
+        first, data = _receive(calls)
     try:
         with open(sys.stdout.fileno(), "wb", closefd=False) as output:
             output.write(data)
@@ -202,7 +216,7 @@ def _to_output(to: Target) -> tuple[pb.AppliedState, int]:
             f"standard output can't be written ({error.strerror}), so the backup is incomplete",
             DISK,
         ) from None
-    return state, len(data)
+    return first, len(data)
 
 
 def _refuse_if_taken(path: Path) -> None:
@@ -244,18 +258,18 @@ def _patient(options: Namespace, timeout_s: float) -> Target:
     return to if hasattr(options, "timeout") else replace(to, timeout_s=timeout_s)
 
 
-def _receive(calls: Calls) -> tuple[pb.AppliedState, bytes]:
-    """Fetch a backup, and check it."""
-    state, expected, parts = pb.AppliedState(), 0, []
+def _receive(calls: Calls) -> tuple[pb.TakeSnapshotResponse, bytes]:
+    """Fetch a backup, and check it. Return the first answer, and the whole backup."""
+    first, parts = pb.TakeSnapshotResponse(), []
     for answer in calls.take_snapshot():
         if answer.HasField("state"):
-            state, expected = answer.state, answer.size
+            first = answer
         parts.append(answer.data)
     data = b"".join(parts)
     parts.clear()
-    if not data or len(data) != expected:
+    if not data or len(data) != first.size:
         raise AdminError(
-            f"only {len(data)} of {expected} bytes arrived, so no file was written; try again",
+            f"only {len(data)} of {first.size} bytes arrived, so no file was written; try again",
             NO_ANSWER,
         )
     try:
@@ -264,7 +278,7 @@ def _receive(calls: Calls) -> tuple[pb.AppliedState, bytes]:
         raise AdminError(
             f"the backup can't be used ({error}), so no file was written; try again", NO_ANSWER
         ) from None
-    return state, data
+    return first, data
 
 
 @contextlib.contextmanager
@@ -273,9 +287,8 @@ def _refusing_disk(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         advice = "" if error.errno in _NOT_THE_FILE else "; choose another file"
-        raise AdminError(
-            f"{str(path)!a} can't be written ({error.strerror}){advice}", DISK
-        ) from None
+        cause = f"{error.strerror}{inode_hint(path, error)}"
+        raise AdminError(f"{str(path)!a} can't be written ({cause}){advice}", DISK) from None
 
 
 def _next(answer: pb.ListTicketsResponse | pb.ListWaitersResponse) -> int | None:

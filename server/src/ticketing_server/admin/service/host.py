@@ -75,6 +75,9 @@ class Keeper(Protocol):
         started.
         """
 
+    def why_behind(self) -> str:
+        """Return why a follower isn't applying what its leader commits, or "" if it is."""
+
     async def snapshot(self) -> bytes:
         """Take a snapshot of the current state, and return the snapshot file's contents.
 

@@ -61,6 +61,11 @@ class DriverKeeper:
                 " ticketing-admin status"
             )
 
+    def why_behind(self) -> str:
+        """Return why a follower isn't applying what its leader commits, or "" if it is."""
+        node = self._driver.node
+        return node.readiness.why_behind(node.serving.full_cause)
+
     async def snapshot(self) -> bytes:
         """Take a snapshot of the current state, and return the snapshot file's contents.
 

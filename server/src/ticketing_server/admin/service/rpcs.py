@@ -77,12 +77,14 @@ class AdminService:
             )
         self._log("take_snapshot", caller)
         # Report the state from before the snapshot, because later changes may be missing from it.
-        state = self._state()
+        state, behind = self._state(), keeper.why_behind()
         try:
             file = await keeper.snapshot()
         except CantDo as error:
             raise Refusal("ABORTED", str(error)) from None
-        yield pb.TakeSnapshotResponse(state=state, size=len(file), data=file[:CHUNK_BYTES])
+        yield pb.TakeSnapshotResponse(
+            state=state, size=len(file), data=file[:CHUNK_BYTES], behind=behind
+        )
         for begin in range(CHUNK_BYTES, len(file), CHUNK_BYTES):
             yield pb.TakeSnapshotResponse(data=file[begin : begin + CHUNK_BYTES])
 

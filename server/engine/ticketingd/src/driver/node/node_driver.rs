@@ -247,9 +247,8 @@ impl NodeDriver {
                 self.health.log_gone(&self.node, now);
             }
             writer::Event::Failed(error) => {
-                return Err(
-                    self.fail(EXIT_DISK, &format!("{} can't be written: {}", self.health.path, explain(&error)))
-                );
+                let text = format!("{} can't be written: {}", self.health.path, self.health.explain(&error));
+                return Err(self.fail(EXIT_DISK, &text));
             }
         }
         Ok(())
@@ -265,7 +264,8 @@ impl NodeDriver {
                 memory::trim();
             }
             Err(error) => {
-                let text = format!("the snapshot can't be stored in {}: {}", self.health.path, explain(&error));
+                let text =
+                    format!("the snapshot can't be stored in {}: {}", self.health.path, self.health.explain(&error));
                 self.log_snapshot_failure(Level::Error, index, &text, now);
             }
         }
@@ -467,6 +467,10 @@ impl Backend for NodeDriver {
 
     fn has_been_current(&self) -> bool {
         self.node.has_been_current()
+    }
+
+    fn why_behind(&self) -> Option<&str> {
+        self.node.why_behind()
     }
 
     fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {

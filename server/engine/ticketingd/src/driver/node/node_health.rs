@@ -84,6 +84,11 @@ impl NodeHealth {
         vec![("path", Value::text(&self.path))]
     }
 
+    /// Return why a write to the data directory has failed.
+    pub fn explain(&self, error: &io::Error) -> String {
+        explain(error) + inode_hint(self.path.as_ref(), error)
+    }
+
     /// A node is ready if it can serve or redirect clients, and if the cluster can rely on it while another
     /// node is stopped.
     pub fn not_ready(&self, node: &Node, peers: Option<&Peers>, now: u64) -> Option<String> {
@@ -204,10 +209,12 @@ impl NodeHealth {
     /// Log that the log can't grow because of an error, or that it can. Return the cause.
     pub fn full(&mut self, node: &Node, shortage: Option<&io::Error>, now: u64) -> String {
         self.short_until_ns = shortage.map_or(now, |_| u64::MAX);
-        let (mut cause, mut level) = (DISK_FULL.into(), Level::Error);
+        let (mut cause, mut level) = (DISK_FULL.to_owned(), Level::Error);
         let text = match shortage {
             Some(error) if is_full(error) => {
-                format!("there is no disk space left for the log{}", inode_hint(self.path.as_ref(), error))
+                let hint = inode_hint(self.path.as_ref(), error);
+                cause += hint;
+                format!("there is no disk space left for the log{hint}")
             }
             Some(error) => {
                 cause = format!("no log file can be created ({})", explain(error));
@@ -215,7 +222,7 @@ impl NodeHealth {
             }
             None => {
                 level = Level::Info;
-                let was_full = node.serving.mode.full_cause == DISK_FULL;
+                let was_full = node.serving.mode.full_cause.starts_with(DISK_FULL);
                 if was_full { "there is disk space for the log again" } else { "the log can grow again" }.into()
             }
         };
