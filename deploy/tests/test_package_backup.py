@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from containers import DEPLOY, START_TIMEOUT_S
 from tests.patience import eventually, wait_until_ready
+from tests.programs.full_follower import with_a_full_follower
 from tests.programs.servers import ADMIN, Cluster, status
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, make_certificates
@@ -132,6 +133,43 @@ def test_a_node_without_a_leader_pushes_out_no_backup(backups: Backups, tmp_path
         assert waiting.result() == ""
         kept, new = backups.files()
         assert (kept, new.endswith(".snap")) == (doubtful, True)
+
+
+@pytest.mark.slow
+def test_a_follower_with_a_full_disk_pushes_out_no_backup(backups: Backups, tmp_path: Path) -> None:
+    with with_a_full_follower([str(backups.daemon)], tmp_path) as (cluster, ballast):
+        (backups.address,) = cluster.nodes[0].values("admin-listen")
+        backups.run()
+        (good,) = backups.files()
+        (backups.address,) = cluster.nodes[2].values("admin-listen")
+        backups.replace_sleep("")
+        said = backups.run(6, BACKUP_KEEP="1")
+        kept, doubtful = backups.files()
+        assert (kept, doubtful.endswith(".no-leader"), doubtful in said) == (good, True, True)
+        assert ("the disk is full" in said, "no leader" in said) == (True, False)
+        ballast.unlink()
+        wait_until_ready(*cluster.nodes)
+        assert backups.run() == ""
+
+
+@pytest.mark.parametrize(
+    "name",
+    # systemd drops the space after a closing quote.
+    ["nfs # the other machine", "nfs\t#other", "nfs# the other machine", "nfs # see /etc/fstab"],
+)
+def test_no_folder_is_created_for_a_comment(backups: Backups, name: str) -> None:
+    backups.folder, before = backups.home / name, os.listdir(backups.home)
+    assert "move the comment to a line of its own" in backups.run(2)
+    assert os.listdir(backups.home) == before
+    backups.folder.mkdir(parents=True)
+    assert backups.run().startswith("warning: BACKUP_DIR ")
+    assert len(backups.files()) == 1
+
+
+@pytest.mark.parametrize("name", ["a#b", "our backups/#1", "a#b/our backups"])
+def test_a_folder_may_have_a_number_sign(backups: Backups, name: str) -> None:
+    backups.folder = backups.home / name
+    assert (backups.run(), len(backups.files())) == ("", 1)
 
 
 def test_a_unix_socket_is_preferred_because_it_has_no_tls(backups: Backups) -> None:
