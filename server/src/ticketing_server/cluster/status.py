@@ -82,7 +82,10 @@ def _member(node: Node, slot: int, holder: int) -> MemberStatus:
     match = lag = heard = None
     if peer is not None:
         match = peer.match
-        lag = raft.log.last_index - peer.match
+        # A new leader's `match` begins at 0. That counts as lag only for a peer that is there, and
+        # still confirms nothing.
+        if match or peer.is_reverted or (peer.answered and holder in node.members.hellos):
+            lag = raft.log.last_index - match
         heard = raft.now_ns - peer.heard_ns if peer.answered else None
     elif raft.role == LEADER and holder == raft.node_id:
         match, lag = raft.stable_index, raft.log.last_index - raft.stable_index

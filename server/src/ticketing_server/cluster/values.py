@@ -151,7 +151,7 @@ class MemberStatus(NamedTuple):
     match: int | None
     """The last log index known to be on the member's disk. Set only on the leader."""
     lag: int | None
-    """The member's replication lag, in entries. Set only on the leader."""
+    """The member's replication lag, in entries. Set only on a leader that has reached it."""
     heard_ns_ago: int | None
     """The time since the member's last reply. Set only on the leader.
 

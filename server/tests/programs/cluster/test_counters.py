@@ -15,7 +15,7 @@ from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import durable, outrun_the_trailing_log
 from tests.programs.flood import HOUR_MS, flooder
 from tests.programs.relayed import SECRET, Relayed
-from tests.programs.servers import ADMIN, Cluster, Server, gauge, state, status
+from tests.programs.servers import ADMIN, Cluster, Server, gauge, running_cluster, state, status
 
 pytestmark = pytest.mark.slow
 
@@ -108,3 +108,26 @@ def test_a_relayed_client_is_no_welcome_of_the_leader(
     assert gauge(nodes.leader, "leader_welcomes_total") == before
     nodes.open(nodes.leader).say_hello(SECRET, "near", 1)
     assert gauge(nodes.leader, "leader_welcomes_total") == before + 1
+
+
+@pytest.mark.parametrize("end", [Server.kill, Server.terminate], ids=["killed", "stopped"])
+def test_a_new_leader_reports_no_lag_of_the_whole_log(program: list[str], end) -> None:
+    with running_cluster(program) as cluster:
+        former = cluster.leading()
+        slot = cluster.nodes.index(former)
+        with flooder(former) as client:
+            for key in range(50):
+                client.hold(b"%d" % key)
+        end(former)
+        leader = cluster.leading()
+
+        def member() -> dict:
+            return status(leader)["node"]["members"][slot]
+
+        eventually(lambda: not member()["up"], "the former leader is gone")
+        # A leader that is stopped may still confirm its successor's first entry.
+        assert member()["lag"] is None or (end is Server.terminate and member()["lag"] < 50)
+        has_metric = f'lag_entries{{peer="{slot}"}}' in leader.get("/metrics", WAIT_S)
+        assert has_metric == (member()["lag"] is not None)
+        cluster.launch(slot)
+        eventually(lambda: member()["lag"] == 0, "its lag is known")

@@ -101,6 +101,7 @@ def test_the_leader_shows_a_node_that_is_down_and_its_successor(
     mixed.start()
     give_lead(mixed, leader)
     node, follower = mixed.nodes[leader], str(1 - leader)
+    eventually(lambda: "2" in samples(node, "lag_entries"), "it has answered the new leader")
     mixed.kill(OTHER)
     eventually(lambda: samples(node, "up") == {follower: 1, "2": 0}, "it is down")
     with ticketing.sync.connect(mixed.url) as client, client.acquire("missed"):

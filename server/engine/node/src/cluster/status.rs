@@ -30,7 +30,7 @@ pub struct MemberStatus {
     pub address: String,
     pub kind: Kind,
     pub is_up: bool,
-    /// The number of entries that aren't on the member's disk yet. Only the leader knows it.
+    /// The number of entries that aren't on the member's disk yet. Only a leader that has reached it knows it.
     pub lag: Option<u64>,
     /// The time since the member last answered this leader.
     pub heard_ns_ago: Option<u64>,
@@ -114,7 +114,9 @@ fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {
 fn member<S>(node: &ClusterNode<S>, slot: u8, node_id: u64, kind: Kind) -> MemberStatus {
     let (raft, hello, (used, own)) = (node.raft(), node.members().hello_of(node_id), node.table_versions());
     let (is_self, peer) = (node_id == raft.node_id, find(followers(raft), node_id));
-    let matched = if is_self && raft.is_leader() { Some(raft.stable_index()) } else { peer.map(|peer| peer.matched) };
+    // A new leader's `matched` begins at 0. That counts as lag only for a peer that is there, and still confirms nothing.
+    let known = peer.filter(|peer| peer.matched > 0 || peer.is_reverted || (peer.answered && hello.is_some()));
+    let matched = if is_self && raft.is_leader() { Some(raft.stable_index()) } else { known.map(|peer| peer.matched) };
     let table_version = if is_self { Some(own) } else { hello.map(|hello| hello.versions.1) };
     MemberStatus {
         slot,

@@ -92,7 +92,7 @@ pub const RAFT_LEADER_CHANGES_TOTAL: Definition = Definition { name: "ticketing_
 #[rustfmt::skip]
 pub const RAFT_PEER_UP: Definition = Definition { name: "ticketing_raft_peer_up", kind: "gauge", about: "1 while the peer in this slot is connected." };
 #[rustfmt::skip]
-pub const RAFT_PEER_LAG_ENTRIES: Definition = Definition { name: "ticketing_raft_peer_lag_entries", kind: "gauge", about: "Entries that a peer has yet to receive; reported only by the leader." };
+pub const RAFT_PEER_LAG_ENTRIES: Definition = Definition { name: "ticketing_raft_peer_lag_entries", kind: "gauge", about: "Entries that a peer has yet to receive; reported only by the leader, once it has reached the peer." };
 #[rustfmt::skip]
 pub const RAFT_PEER_ROUND_TRIP_SECONDS: Definition = Definition { name: "ticketing_raft_peer_round_trip_seconds", kind: "gauge", about: "The shortest of the last five round trips to the peer in this slot; missing while the peer is down or runs an older release." };
 #[rustfmt::skip]

@@ -161,7 +161,8 @@ function nodes({ node }) {
   };
   const lag = (member) => {
     if (member.slot === node.leader_slot) return NONE;
-    return member.lag === null ? h("span", { class: "dim" }, "known to the leader") : plural(member.lag, "entry", "entries");
+    if (member.lag !== null) return plural(member.lag, "entry", "entries");
+    return h("span", { class: "dim" }, node.role === "leader" ? "unknown" : "known to the leader");
   };
   return table("Nodes", NODE_COLUMNS, node.members.map((member) => ({
     key: `${member.slot}-${member.kind}`,
