@@ -65,11 +65,14 @@ groups:
           summary: Tickets ended with their lease. Clients crash, or a fixed lease is shorter than the work it protects.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#leases-run-out
       - alert: TicketingOverloaded
-        expr: increase(ticketing_requests_total{result="overloaded"}[5m]) > 0 unless on (job, instance) ticketing_raft_is_leader == 0
+        # Each node has its own connections, so the second part includes the followers.
+        expr: >-
+          (increase(ticketing_requests_total{result="overloaded"}[5m]) > 0 unless on (job, instance) ticketing_raft_is_leader == 0)
+          or increase(ticketing_handshake_failures_total{reason="too_many_connections"}[5m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: The server refuses requests, because a limit is reached. ticketing_limit shows the limits.
+          summary: "{{ $labels.instance }} refuses requests or new clients, because a limit is reached. Its log names the limit."
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#a-limit-is-reached
       - alert: TicketingAuthenticationFails
         expr: increase(ticketing_handshake_failures_total{reason="auth_failed"}[5m]) > 0
@@ -137,7 +140,7 @@ groups:
       - alert: TicketingLeaderUnreachable
         # Either a client keeps coming back to the followers, even if they relay for it, or they send new clients to a leader that welcomes
         # none. A leader that has just died may have welcomed clients since its last scrape. This rule must follow TicketingNoLeader, whose
-        # state it reads.
+        # state it reads. If the leader refuses clients at its limit on connections, TicketingOverloaded reports that instead.
         expr: >-
           (
             sum by (job, cluster_id) (ticketing_returning_clients * on (job, instance) group_left (cluster_id) ticketing_raft_cluster_info) > 0
@@ -151,6 +154,11 @@ groups:
             )
           )
           unless on (job, cluster_id) ALERTS{alertname="TicketingNoLeader"}
+          unless on (job, cluster_id) (
+            ticketing_raft_cluster_info
+            and on (job, instance) ticketing_raft_is_leader == 1
+            and on (job, instance) increase(ticketing_handshake_failures_total{reason="too_many_connections"}[5m]) > 0
+          )
         for: 30s
         labels:
           severity: critical
@@ -201,7 +209,9 @@ groups:
           summary: Leadership keeps changing. A node, its disk or its network stalls.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#leadership-keeps-changing
       - alert: TicketingFollowerBehind
-        expr: min_over_time(ticketing_raft_peer_lag_entries[5m]) > 10000
+        # TicketingNodeDown reports a follower that isn't connected.
+        expr: ticketing_raft_peer_lag_entries > 10000 unless on (job, instance, peer) ticketing_raft_peer_up == 0
+        for: 5m
         labels:
           severity: warning
         annotations:
@@ -218,7 +228,8 @@ groups:
           summary: The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync, and every request waits for it.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#the-disk-is-slow
       - alert: TicketingProposalsPending
-        expr: min_over_time(ticketing_raft_proposals_pending[5m]) > 10000
+        expr: ticketing_raft_proposals_pending > 10000
+        for: 5m
         labels:
           severity: warning
         annotations:

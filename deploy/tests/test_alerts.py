@@ -74,6 +74,15 @@ def log(pending: str, commit_index: str) -> Series:
     }
 
 
+def refuses_clients(instance: str) -> Series:
+    labels = 'reason="too_many_connections"'
+    return {name("ticketing_handshake_failures_total", instance, labels): "0+5x20"}
+
+
+def lag(values: str, peer: int = 2) -> Series:
+    return {name("ticketing_raft_peer_lag_entries", "b0", f'peer="{peer}"'): values}
+
+
 RETURNING = {name("ticketing_returning_clients", "b1"): ONE}
 NOBODY_LEADS = {name("ticketing_raft_is_leader", "b0"): ZERO}
 LONG_HOLD = on_all_nodes("ticketing_oldest_ticket_age_seconds", "3600+60x20")
@@ -103,6 +112,26 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
         on_all_nodes("ticketing_requests_total", "0x7 5x12", 'result="overloaded", op="acquire"'),
         {"TicketingOverloaded": 1},
     ),
+    "a single server refuses new clients": (
+        server("c") | refuses_clients("c"),
+        {"TicketingOverloaded": 1},
+    ),
+    "a leader refuses new clients": (
+        clients("0+5x20") | RETURNING | refuses_clients("b0"),
+        {"TicketingOverloaded": 1},
+    ),
+    "a follower refuses new clients, and the leader is blocked": (
+        cluster("b") | RETURNING | refuses_clients("b2"),
+        {"TicketingOverloaded": 1, "TicketingLeaderUnreachable": 1},
+    ),
+    "a follower stays behind": (cluster("b") | lag("50000x20"), {"TicketingFollowerBehind": 1}),
+    "a new leader reports a lag": (cluster("b") | lag("_x9 50000x10"), {}),
+    "a node that is down falls behind": (
+        cluster("b", down=(2,)) | lag("50000x20"),
+        {"TicketingNodeDown": 1},
+    ),
+    "requests pile up": (log("20000x20", "7+100x20"), {"TicketingProposalsPending": 1}),
+    "a crowd returns after a restart": (log("_x9 20000x10", "_x9 7+100x10"), {}),
     "a long wait": (
         on_all_nodes("ticketing_oldest_waiter_age_seconds", "700x20"),
         {"TicketingLongWait": 1},

@@ -67,6 +67,19 @@ class Prometheus:
         """Wait until a query has a result."""
         self._wait(lambda: (self._get("query", query) or {}).get("result"), query)
 
+    def wait_for_rules(self) -> None:
+        """Wait until each group of rules has seen the samples so far."""
+
+        def evaluations() -> set[tuple[str, str]]:
+            return {(it["name"], it["lastEvaluation"]) for it in self._get("rules")["groups"]}
+
+        before = evaluations()
+        self._wait(lambda: before.isdisjoint(evaluations()), "the rules are evaluated")
+
+    def active(self) -> set[str]:
+        """Return the alerts that are pending or firing."""
+        return {each["labels"]["alertname"] for each in self._get("alerts")["alerts"]}
+
     def loaded(self) -> set[str]:
         return {rule["name"] for group in self._get("rules")["groups"] for rule in group["rules"]}
 

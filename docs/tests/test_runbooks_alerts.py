@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from alerting import ALERT_S, SPEED, Prometheus, rules
 from hosts import REFERENCE, TICKETINGD, Host, Setup, Site, eventually
-from runbooks import Reader, follows
+from runbooks import Reader, follows, on_both_servers
 
 pytestmark = pytest.mark.slow
 PAGE = "troubleshooting.md"
@@ -68,6 +68,52 @@ def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None
     assert not prometheus.fired()
     assert "client_returns" not in logs(site)
     assert "client_relayed" not in logs(site)
+
+
+@on_both_servers
+def test_no_alert_fires_in_a_rolling_restart_or_a_change_of_leader(
+    site: Site, reader: Reader
+) -> None:
+    hosts, office = site.cluster(), site.office
+    site.start_job()
+    # A lag of the whole log must exceed the threshold of TicketingFollowerBehind.
+    while site.leader().status()["node"]["applied"] <= 10_000:
+        office.run("ticketing bench --callers 1 --duration 5s")
+    prometheus = Prometheus(site, reader)
+    office.run(NEW_CLIENTS)
+
+    first = site.leader()
+    for host in sorted(hosts, key=lambda host: host is not first):
+        host.run("systemctl stop ticketing")
+        prometheus.wait_for(f'ticketing_raft_peer_up{{peer="{hosts.index(host)}"}} == 0')
+        prometheus.wait_for_rules()
+        host.run("systemctl start ticketing")
+        host.wait_until_ready()
+        prometheus.wait_for("sum(ticketing_raft_peer_up) == 6")
+    before = site.leader()
+    before.admin("transfer")
+    eventually(lambda: site.leader() is not before, "another node leads")
+    site.expect_job()
+    prometheus.wait_for_rules()
+    # A busy test machine may keep these two pending.
+    prometheus.wait_for('absent(ALERTS{alertname!~"TicketingDiskSlow|TicketingEventLoopSlow"})')
+    assert not prometheus.fired()
+
+
+@on_both_servers
+def test_a_leader_at_its_limit_on_connections_is_overloaded(site: Site, reader: Reader) -> None:
+    site.cluster(max_connections="4")
+    prometheus = Prometheus(site, reader)
+    for key in range(8):
+        site.office.run(f"ticketing run {key} -- sleep 1d > {key}.log 2>&1 &")
+    site.office.run(NEW_CLIENTS)
+    alert = prometheus.expect("TicketingOverloaded")
+    assert alert["runbook_url"].endswith(f"{PAGE}#a-limit-is-reached")
+    assert "limit_reached resource=connections limit=4" in site.leader().log
+    prometheus.wait_for("ticketing_returning_clients > 0")
+    prometheus.wait_for_rules()
+    assert "TicketingLeaderUnreachable" not in prometheus.active()
+    assert prometheus.fired() == {"TicketingOverloaded"}
 
 
 @pytest.mark.parametrize(
