@@ -177,7 +177,10 @@ def lint(session: nox.Session) -> None:
 
 @nox.session
 def spec(session: nox.Session) -> None:
-    """Check the spec and update all generated files. In CI, outdated files are an error."""
+    """Check the spec and update all generated files. In CI, outdated files are an error.
+
+    The table of limits needs a build of ticketingd, so only `-- --limits` updates it.
+    """
     for command in ("check", "diff", "generate"):
         run(session, "-m", "ticketing_spec", command)
     if "CI" not in os.environ:
@@ -185,6 +188,8 @@ def spec(session: nox.Session) -> None:
         run(session, "-m", "tools.generate.server_files")
         run(session, "-m", "tools.generate.ticketingd_settings")
         run(session, "-m", "tools.generate.deploy_page")
+    if "--limits" in session.posargs:
+        run(session, "-m", "tools.generate.memory_table")
 
 
 @nox.session
