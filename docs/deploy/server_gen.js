@@ -170,6 +170,15 @@ const SERVER = {
       ]
     },
     {
+      "name": "log-slow-holds",
+      "default": "1s",
+      "takes": "a duration from 0 to 1d, with its unit (ms, s, m, h, d)",
+      "about": "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait or if a waiter gives up behind it; 0 turns these lines off",
+      "kind": "duration",
+      "low": 0,
+      "high": 86400000
+    },
+    {
       "name": "loop",
       "default": "auto",
       "takes": "auto, uvloop or asyncio",

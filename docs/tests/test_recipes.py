@@ -237,6 +237,17 @@ def test_the_leader_is_found_by_its_name(server: ServerThread, tmp_path: Path) -
         assert found() == "10.0.0.7:8080\n"
 
 
+def test_a_client_records_what_it_held(server: ServerThread) -> None:
+    command = [sys.executable, "-c", recipe("history")]
+    done = subprocess.run(
+        command, env=environment(server), capture_output=True, text=True, timeout=LONG, check=True
+    )
+    lines = re.findall(r"pid=\d+ (\w+) keys=\('accounts/7',\) token=(\d+)", done.stderr)
+    with ticketing.sync.connect(server.url, secret=SECRET) as client:
+        token = str(client.acquire("accounts/7").token - 1)
+    assert lines == [("granted", token), ("released", token)]
+
+
 def test_the_client_written_in_an_afternoon(server: ServerThread, tmp_path: Path) -> None:
     if shutil.which("perl") is None:
         pytest.skip("perl is missing")

@@ -71,13 +71,18 @@ class Pair:
         outcomes = []
         for replica in (self.python, self.native):
             replies: list[tuple[int, bytes]] = []
+            replica.table.report_slow_holds(29)
             try:
                 replica.apply(entry, None, replies)
             except ValueError:
                 outcomes.append(None)
             else:
                 table = replica.table
-                outcomes.append((replies, table.take_events(), table.take_refused(), table.work))
+                # The waiters of one connection or one cancel request leave in no defined order.
+                events = sorted(
+                    table.take_events(), key=lambda it: repr(it) * (it.name == "waiter_gave_up")
+                )
+                outcomes.append((replies, events, table.take_refused(), table.work))
         assert outcomes[0] == outcomes[1]
         assert self.python.checksum == self.native.checksum
         assert self.python.dump() == self.native.dump()

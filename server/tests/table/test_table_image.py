@@ -137,8 +137,9 @@ def test_all_limits_are_in_an_image() -> None:
     limits = Limits(*range(1, len(fields(Limits)) + 1))
     table = PythonTable(1)
     table.configure(limits, T0)
-    # The table never uses the limit on handshakes, and the stored format has no place for it.
-    assert PythonTable.load(dump(table))._limits == replace(limits, handshakes=None)
+    # The table's state doesn't depend on these, and the stored format has no place for them.
+    unstored = {"handshakes": None, "slow_hold_ms": Limits().slow_hold_ms}
+    assert PythonTable.load(dump(table))._limits == replace(limits, **unstored)
 
 
 def test_a_refused_connection_stays_refused() -> None:

@@ -111,6 +111,10 @@ impl PyTable {
         self.change(|table, _| table.grace_until = Some(until_ns))
     }
 
+    fn report_slow_holds(&mut self, over_ms: u64) -> PyResult<()> {
+        self.change(|table, _| table.report_slow_holds(over_ms))
+    }
+
     /// Apply a log entry's payload. If the payload is invalid, raise `ValueError` and leave the
     /// table unchanged.
     fn apply(&mut self, payload: &[u8], term: u64, now_ns: u64) -> PyResult<()> {
@@ -197,7 +201,7 @@ impl PyTable {
     }
 
     /// Remove and return the pending events. Each event has a name. A ticket event also has the
-    /// keys, token, client and hold time, and a limit event has the limit that was reached.
+    /// keys, token, client and hold time, and a reason if the ticket is slow. A limit event has the limit.
     fn take_events<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let events = PyList::empty(py);
         for event in std::mem::take(&mut self.table.counts.events) {
@@ -205,6 +209,10 @@ impl PyTable {
                 Event::Ended(name, keys, token, client, held_ns) => {
                     let keys: Vec<_> = keys.iter().map(|key| PyBytes::new(py, key)).collect();
                     events.append((name, keys, token, client, held_ns))?;
+                }
+                Event::Slow(name, keys, token, client, held_ns, reason) => {
+                    let keys: Vec<_> = keys.iter().map(|key| PyBytes::new(py, key)).collect();
+                    events.append((name, keys, token, client, held_ns, reason))?;
                 }
                 Event::OldToken(key, token, client) => {
                     events.append(("grace_too_short", [PyBytes::new(py, &key)], token, client, 0))?;
@@ -336,7 +344,7 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 7;
+    const INTERFACE: u32 = 8;
 
     #[pymodule_export]
     use super::inspect::{counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, slot_of, waiters};

@@ -261,6 +261,7 @@ impl FromPython for Limits {
             keepalive_s: field!(object, keepalive_s),
             reattach_grace_ms: field!(object, reattach_grace_ms),
             restart_grace_ms: field!(object, restart_grace_ms),
+            slow_hold_ms: field!(object, slow_hold_ms),
             ..Limits::default()
         })
     }

@@ -361,7 +361,7 @@ impl Table {
         self.answer(link, wire::CANCELLED, request_id, Op::Cancel, Answer::Cancelled);
         let mut freed = Vec::new();
         for waiter in waiters {
-            let waiter = self.leave(waiter);
+            let waiter = self.give_up(waiter, "cancelled", now);
             self.counts.waits[2].add(now.saturating_sub(waiter.arrived_ns));
             freed.extend_from_slice(waiter.keys.cells());
         }

@@ -62,7 +62,7 @@ pub const BOUNDS_NS: [u64; 16] = [
     60_000 * MS,
     300_000 * MS,
 ];
-const EVENTS_MAX: usize = 1024;
+pub(crate) const EVENTS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub struct Histogram {
@@ -81,6 +81,8 @@ pub enum Event {
     /// A client lost a ticket that it hadn't released. The fields are the event name, keys, token,
     /// client id and hold time.
     Ended(&'static str, Vec<Vec<u8>>, u64, u64, u64),
+    /// A slow ticket made others wait. The fields are those of `Ended`, and why the ticket or the wait ended.
+    Slow(&'static str, Vec<Vec<u8>>, u64, u64, u64, &'static str),
     /// A client extended a token that is older than the table, after grants had begun. The fields
     /// are the key, token and client id.
     OldToken(Vec<u8>, u64, u64),

@@ -147,7 +147,7 @@ impl Table {
             Some((_, Due::Lease(ticket))) => self.lease_over(ticket, now),
             Some((_, Due::Wait(waiter))) => self.wait_over(waiter, now),
             Some((_, Due::Grace(waiter))) => {
-                let waiter = self.leave(waiter);
+                let waiter = self.give_up(waiter, "disconnected", now);
                 self.settle(waiter.keys.cells());
             }
             Some((_, Due::RestartGrace)) => {
@@ -166,10 +166,10 @@ impl Table {
     fn wait_over(&mut self, number: u32, now: u64) {
         let waiter = &self.waiters[number];
         if waiter.link == NONE {
-            let waiter = self.leave(number);
+            let waiter = self.give_up(number, "disconnected", now);
             self.settle(waiter.keys.cells());
         } else if self.is_held_back(waiter) {
-            let waiter = self.leave(number);
+            let waiter = self.give_up(number, "timed_out", now);
             self.hand_on(waiter.keys.cells(), now);
         } else {
             self.time_out(number, now);
@@ -305,7 +305,7 @@ impl Table {
             return can_be_granted;
         }
         let keys = if link.leaves {
-            self.leave(number).keys
+            self.give_up(number, "disconnected", now).keys
         } else if link.term == ENDED || now >= self.held_until {
             self.detach(number, now)
         } else {
@@ -333,7 +333,11 @@ impl Table {
         let mut cells = Vec::new();
         while self.links[number].first_waiter != NONE {
             let waiter = self.links[number].first_waiter;
-            let keys = if self.links[number].leaves { self.leave(waiter).keys } else { self.detach(waiter, now) };
+            let keys = if self.links[number].leaves {
+                self.give_up(waiter, "disconnected", now).keys
+            } else {
+                self.detach(waiter, now)
+            };
             cells.extend_from_slice(keys.cells());
         }
         cells.sort_unstable();

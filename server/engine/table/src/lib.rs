@@ -25,6 +25,7 @@ mod plain;
 pub mod queues;
 pub mod sharing;
 pub mod slab;
+mod slow_holds;
 mod spare;
 pub mod table;
 pub mod tickets;

@@ -10,7 +10,7 @@ use ahash::{HashMap, HashMapExt};
 
 use crate::constants_gen::{DROP_LEASE_OVER, DROP_OTHER_CLIENT};
 use crate::counts::{Counts, End, Event};
-use crate::deadlines::Deadlines;
+use crate::deadlines::{Deadlines, NEVER};
 use crate::keys::{Keys, Names};
 use crate::queues::{Line, Link, Queue, Requests, Waiter};
 use crate::sharing::Sharing;
@@ -119,6 +119,8 @@ pub struct Table {
     pub is_behind: bool,
     pub work: usize,
     pub requests: usize,
+    /// See `report_slow_holds`. It isn't part of the image.
+    pub(crate) slow_hold_ns: u64,
     pub(crate) spare: Spare,
     /// A lower bound on the tokens in each chunk of `tickets`. Only `oldest_began_ns` uses it.
     pub(crate) token_floors: Mutex<Vec<u64>>,
@@ -166,6 +168,7 @@ impl Table {
             is_behind: false,
             work: 0,
             requests: 0,
+            slow_hold_ns: NEVER,
             spare: Spare::default(),
             token_floors: Mutex::default(),
         }
@@ -328,7 +331,11 @@ impl Table {
             _ => cells.iter().for_each(|&cell| self.keys[cell].ticket = NONE),
         }
         self.counts.ended[reason as usize] += 1;
-        self.counts.hold.add(now.saturating_sub(ticket.began_ns));
+        let held_ns = now.saturating_sub(ticket.began_ns);
+        self.counts.hold.add(held_ns);
+        if held_ns > self.slow_hold_ns {
+            self.slow_ticket_ended(&ticket, reason, now);
+        }
         ticket
     }
 

@@ -140,7 +140,7 @@ impl Table {
     pub fn time_out(&mut self, number: u32, now: u64) {
         let link = self.waiters[number].link;
         self.touch(link);
-        let waiter = self.leave(number);
+        let waiter = self.give_up(number, "timed_out", now);
         wire::reply(&mut self.links[link].out, wire::TIMED_OUT, waiter.request_id, &[]);
         self.counts.count(waiter.op(), Answer::TimedOut);
         self.counts.waits[1].add(now.saturating_sub(waiter.arrived_ns));

@@ -126,6 +126,7 @@ class Serving(BaseDispatcher):
     def install(self, replica: Replica) -> None:
         """Serve from this replica, which comes from a snapshot."""
         self._replica, self.table = replica, replica.table
+        self.table.report_slow_holds(self._limits.slow_hold_ms)
         self.totals.install(replica.table)
 
     def add_event(self, name: str, **fields: object) -> None:

@@ -25,6 +25,7 @@ from ticketing_server.dispatcher.connections import (
     named,
 )
 from ticketing_server.dispatcher.crowd import Crowd
+from ticketing_server.dispatcher.departures import Departures
 from ticketing_server.dispatcher.interface import Output, Peer, Usage
 from ticketing_server.dispatcher.queries import Inspectable
 from ticketing_server.dispatcher.usage import walk_usage
@@ -100,6 +101,7 @@ class BaseDispatcher(Inspectable):
         self._limits = Limits()
         self._authority = Authority(Secrets(()), self._limits.keepalive_s)
         self._clients: dict[bytes, Connection] = {}
+        self._departures = Departures()
         self._ending: list[Connection] = []
         self._speaking: dict[int, Connection] = {}
         """The connections that have pending output in their `out` buffer."""
@@ -232,6 +234,7 @@ class BaseDispatcher(Inspectable):
     def configure(self, limits: Limits, secrets: Sequence[NamedSecret], now_ns: int) -> None:
         """See `Dispatcher.configure`."""
         self._limits = limits
+        self.table.report_slow_holds(limits.slow_hold_ms)
         self._authority = self._authority._replace(
             secrets=Secrets(secrets), keepalive_s=limits.keepalive_s
         )
@@ -359,6 +362,7 @@ class BaseDispatcher(Inspectable):
         self.by_secret[connection.secret] -= 1
         if self._clients.get(link.client) is connection:
             del self._clients[link.client]
+            self._departures.add(link.client, connection, self._limits.connections)
         self._direct.pop(connection.number, None)
         self._disconnected(connection, link)
         self._event("disconnected", reason=reason, **named(connection))
@@ -502,16 +506,14 @@ class BaseDispatcher(Inspectable):
             self._events.append(Event(name, fields))
 
     def _name_events(self) -> None:
-        """Collect the lock table's events.
-
-        If an event concerns a connected client, add that client's label and address.
-        """
+        """Collect the lock table's events, and add the label and address of each one's client."""
         events = self.table.take_events()[: _EVENTS_MAX - len(self._events)]
         for name, fields in events:
-            client = fields.get("client_id")
-            if isinstance(client, int):
-                connection = self._clients.get(client.to_bytes(8, "big"))
-                if connection is not None:
+            if isinstance(client_id := fields.get("client_id"), int):
+                client = client_id.to_bytes(8, "big")
+                if (connection := self._clients.get(client)) is None:
+                    fields.update(self._departures.fields(client))
+                else:
                     fields.update(label=connection.label, peer=connection.peer.address)
                     if name == REQUEST_FORBIDDEN:
                         fields["secret"] = connection.secret

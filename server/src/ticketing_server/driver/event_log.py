@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.logger import Logger, Value
 from ticketing_server.driver.walker import Walker
-from ticketing_server.table.reports import GRACE_TOO_SHORT, Event
+from ticketing_server.table.reports import GRACE_TOO_SHORT, SLOW_HOLD, WAITER_GAVE_UP, Event
 
 USAGE_FRESH_S = 10.0
 """How long the result of a count is reused, or ten times as long as it took if that is longer."""
@@ -27,6 +27,8 @@ _LEVELS = {
     "access_changed": "info",
     "table_version": "info",
     "upgrade_pending": "info",
+    SLOW_HOLD: "info",
+    WAITER_GAVE_UP: "info",
     "two_clusters": "error",
     "snapshot_damaged": "error",
 }

@@ -68,6 +68,8 @@ class Limits:
 
     If there are too many of them, the server picks one at random and closes it.
     """
+    slow_hold_ms: int = 1_000
+    """How long a ticket may be held before it is logged for making others wait, or 0 for ever."""
 
     @property
     def handshakes_max(self) -> int:

@@ -374,6 +374,16 @@ SETTINGS: tuple[Setting, ...] = (
         "info",
     ),
     Setting(
+        "log-slow-holds",
+        show_duration(_DEFAULTS.slow_hold_ms),
+        _DURATION_TAKES(low="0", high="1d"),
+        "a ticket that is held for longer is logged, with its keys and its holder, if it ends while"
+        " others wait or if a waiter gives up behind it; 0 turns these lines off",
+        duration(0, 86_400_000),
+        "5s",
+        limit="slow_hold_ms",
+    ),
+    Setting(
         "loop",
         "auto",
         "auto, uvloop or asyncio",

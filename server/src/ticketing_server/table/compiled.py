@@ -28,7 +28,7 @@ from ticketing_server.table.reports import (
     TableCounts,
 )
 
-INTERFACE = 7
+INTERFACE = 8
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
@@ -107,6 +107,9 @@ class CompiledTable:
 
     def hold_grants_until(self, until_ns: int) -> None:
         self._core.hold_grants_until(until_ns)
+
+    def report_slow_holds(self, over_ms: int) -> None:
+        self._core.report_slow_holds(over_ms)
 
     def inbox(self) -> CompiledInbox:
         return CompiledInbox(self._library.Inbox(), self._core)
@@ -294,11 +297,15 @@ class CompiledTable:
         return WaiterRecord(joined, keys, client, state, number, arrived_ns, ends_ns, limit)
 
 
-def _event(name: str, what: Any, *rest: int) -> Event:
+def _event(name: str, what: Any, *rest: Any) -> Event:
     if not rest:
         return Event("limit_reached", {"resource": name, "limit": what})
-    token, client_id, held_ns = rest
+    token, client_id, held_ns, *reason = rest
     if name == REQUEST_FORBIDDEN:
         return Event(name, {"keys": tuple(what), "client_id": client_id})
     fields = {"keys": tuple(what), "token": token, "client_id": client_id}
-    return Event(name, fields if name == GRACE_TOO_SHORT else fields | {"held_ns": held_ns})
+    if name != GRACE_TOO_SHORT:
+        fields["held_ns"] = held_ns
+    if reason:
+        (fields["reason"],) = reason
+    return Event(name, fields)

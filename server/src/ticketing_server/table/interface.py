@@ -141,6 +141,12 @@ class Table(Protocol):
     def hold_grants_until(self, until_ns: int) -> None:
         """Grant nothing until `until_ns`, so that leases from before a restore can expire."""
 
+    def report_slow_holds(self, over_ms: int) -> None:
+        """Report the tickets that make others wait and are older than this, or none with 0.
+
+        A new or loaded table reports none. Only events depend on this, so replicas may differ.
+        """
+
     def inbox(self) -> Inbox:
         """Create the inbox for a table in memory mode."""
 

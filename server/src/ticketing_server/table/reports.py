@@ -10,6 +10,10 @@ GRACE_TOO_SHORT = "grace_too_short"
 """The event for a client that extends a token older than the table, after grants have begun."""
 REQUEST_FORBIDDEN = "request_forbidden"
 """The event for a request that concerns a key outside its connection's prefix."""
+SLOW_HOLD = "slow_hold"
+"""The event for a slow ticket that ends while one of its keys has a waiter."""
+WAITER_GAVE_UP = "waiter_gave_up"
+"""The event for a slow ticket behind which a waiter leaves the queue without a grant."""
 
 
 class Event(NamedTuple):

@@ -215,11 +215,12 @@ impl<S> Dispatcher<S, Serving> {
     /// Start without clients. Call `update_leader` before the first one connects.
     pub(super) fn of_node(
         settings: &NodeSettings,
-        replica: Replica,
+        mut replica: Replica,
         limits: Limits,
         secrets: Vec<Secret>,
         log: Logger,
     ) -> Self {
+        replica.table.report_slow_holds(limits.slow_hold_ms);
         let serving = Serving {
             redirects: Redirects::default(),
             full_cause: DISK_FULL.into(),
@@ -313,7 +314,8 @@ impl<S> Dispatcher<S, Serving> {
         &mut self.mode.replica
     }
 
-    pub(super) fn install(&mut self, replica: Replica) {
+    pub(super) fn install(&mut self, mut replica: Replica) {
+        replica.table.report_slow_holds(self.limits.slow_hold_ms);
         if self.mode.baseline.is_some() {
             self.mode.baseline = Some(Totals::since(&replica.table, &self.mode.totals()));
         }

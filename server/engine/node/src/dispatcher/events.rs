@@ -25,25 +25,34 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     pub(crate) fn log_table_event(&mut self, event: Event, now: u64) {
+        let (level, reason) = match event {
+            Event::Slow(.., reason) => (Level::Info, Some(reason)),
+            _ => (Level::Warning, None),
+        };
         let (name, text, keys, token, client, held_ns) = match event {
             // Memory mode may have lowered the table's limit.
             Event::Limit("waiters", _) => return self.log_limit("waiters", self.limits.waiters, now),
             Event::Limit(resource, limit) => return self.log_limit(resource, limit, now),
-            Event::Ended(name, keys, token, client, held_ns) => (name, "", keys, Some(token), client, Some(held_ns)),
+            Event::Ended(name, keys, token, client, held_ns) | Event::Slow(name, keys, token, client, held_ns, _) => {
+                (name, "", keys, Some(token), client, Some(held_ns))
+            }
             Event::OldToken(key, token, client) => {
                 ("grace_too_short", GRACE_TOO_SHORT, vec![key], Some(token), client, None)
             }
             Event::Forbidden(keys, client) => ("request_forbidden", "", keys, None, client, None),
         };
-        self.log.limited(now, Level::Warning, name, text, || {
+        self.log.limited(now, level, name, text, || {
             let mut fields = vec![("keys", Value::List(keys))];
             fields.extend(token.map(|token| ("token", Value::plain(token))));
             fields.push(("client_id", Value::plain(client)));
             fields.extend(held_ns.map(|held_ns| ("held_s", Value::seconds(held_ns))));
+            fields.extend(reason.map(|reason| ("reason", Value::text(reason))));
             if let Some(&handle) = self.clients.get(&client) {
                 let about_client = self.connections[handle].fields();
                 let shown = if token.is_some() { &["peer", "label"][..] } else { &["label", "peer", "secret"] };
                 fields.extend(shown.iter().filter_map(|name| about_client.iter().find(|it| it.0 == *name).cloned()));
+            } else {
+                fields.extend(self.departures.fields(client));
             }
             fields
         });

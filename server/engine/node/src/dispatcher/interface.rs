@@ -17,6 +17,8 @@ pub struct Limits {
     pub keepalive_s: u64,
     pub reattach_grace_ms: u64,
     pub restart_grace_ms: u64,
+    /// How long a ticket may be held before it is logged for making others wait, or 0 for ever.
+    pub slow_hold_ms: u64,
     /// The limit on the buffers of all connections together. Only `--max-memory` sets it.
     pub buffered_bytes: Option<u64>,
 }
@@ -34,6 +36,7 @@ impl Default for Limits {
             keepalive_s: KEEPALIVE_S_STANDALONE.into(),
             reattach_grace_ms: REATTACH_GRACE_MS.into(),
             restart_grace_ms: 0,
+            slow_hold_ms: 1000,
             buffered_bytes: None,
         }
     }

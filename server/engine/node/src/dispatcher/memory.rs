@@ -73,6 +73,7 @@ impl<S> MemoryDispatcher<S> {
     pub fn new(limits: Limits, secrets: Vec<Secret>, log: Logger, unix_ms: u64, now: u64) -> Self {
         let mut table = Table::new((unix_ms << 20).saturating_sub(1), limits.of_table());
         table.configure(limits.of_table(), now);
+        table.report_slow_holds(limits.slow_hold_ms);
         Dispatcher::with_mode(Memory { table, batch: Batch::default() }, Authority::STANDALONE, limits, secrets, log)
     }
 

@@ -8,6 +8,7 @@
 mod admission;
 mod buffers;
 mod connection;
+mod departures;
 mod events;
 mod interface;
 mod memory;
@@ -26,6 +27,7 @@ use ticketing_table::table::{Table, MS};
 
 use self::buffers::Buffers;
 pub use self::connection::{Connection, Identity, State};
+use self::departures::Departures;
 pub use self::interface::{Limits, Mode, Secret};
 pub use self::memory::{Memory, MemoryDispatcher};
 pub use self::totals::Totals;
@@ -80,6 +82,7 @@ pub struct Dispatcher<S, M> {
     pub(crate) authority: Authority,
     /// The handle of each connected client.
     pub(crate) clients: HashMap<u64, u32>,
+    departures: Departures,
     timers: BTreeSet<(u64, u32)>,
     ending: Vec<Ending>,
     with_news: VecDeque<u32>,
@@ -118,6 +121,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             // Without a secret, clients authenticate with the empty one.
             secrets: if secrets.is_empty() { vec![Secret::empty()] } else { secrets },
             clients: HashMap::new(),
+            departures: Departures::default(),
             timers: BTreeSet::new(),
             ending: Vec::new(),
             with_news: VecDeque::new(),
@@ -305,6 +309,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
         if let Some(identity) = &connection.identity {
             *self.counters.welcomed.entry(connection.kind()).or_default() -= 1;
             self.clients.remove(&identity.client);
+            self.departures.add(identity, &connection.peer, reason, self.limits.connections);
             self.mode.disconnected(connection);
             let fields = || [vec![("reason", Value::text(reason))], connection.fields()].concat();
             self.log.limited(now, Level::Debug, "disconnected", "", fields);

@@ -55,6 +55,7 @@ fn limits(given: &Given) -> Checked<Limits> {
         },
         reattach_grace_ms: given.number("reattach-grace")?,
         restart_grace_ms: given.number("restart-grace")?,
+        slow_hold_ms: given.number("log-slow-holds")?,
         buffered_bytes: None,
     })
 }

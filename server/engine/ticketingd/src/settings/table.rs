@@ -111,6 +111,8 @@ pub const SETTINGS: &[Setting] = &[
         "format of log lines"),
     setting("log-level", "info", Kind::Choice(&["debug", "info", "warning", "error"]),
         "the least severe log level that is written"),
+    setting("log-slow-holds", "1s", Kind::Duration(0, 86_400_000),
+        "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait or if a waiter gives up behind it; 0 turns these lines off"),
     setting("ready-file", "", Kind::File,
         "file that the server creates as soon as clients can connect, with its addresses as lines `name=value`; removed when the server stops"),
 ];

@@ -179,7 +179,7 @@ class TimedTable(GrantingTable):
         elif kind_due is waits:
             self._wait_over(waits.take_first(), now_ns)
         elif kind_due is graces:
-            self._leave(graces.take_first())
+            self._give_up(graces.take_first(), "disconnected", now_ns)
         elif kind_due is _RESTART_GRACE:
             self._grace_until = None
             self._look_at_all()
@@ -300,7 +300,7 @@ class TimedTable(GrantingTable):
                 return True
             return False
         if link.leaves:
-            self._leave(waiter)
+            self._give_up(waiter, "disconnected", now)
         elif link.term == ENDED or now >= self._held_until:
             self._detach(waiter, now)
         else:
@@ -326,7 +326,7 @@ class TimedTable(GrantingTable):
         for waiter in waiters:
             keys.update(waiter.keys)
             if link.leaves:
-                self._leave(waiter)
+                self._give_up(waiter, "disconnected", now)
             else:
                 self._detach(waiter, now)
         self._hand_on(keys, now)

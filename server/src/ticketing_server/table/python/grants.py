@@ -111,7 +111,7 @@ class GrantingTable(QueueingTable):
     # Other changes that may unblock a waiter
 
     def _lease_over(self, ticket: Ticket, now: int) -> None:
-        self._report_end("lease_over", ticket, now)
+        self._report_ticket("lease_over", ticket, now)
         keys = self._end(ticket, "lease_over", now)
         self._send_dropped(ticket, c.DROP_LEASE_OVER)
         self._hand_on(keys, now)
@@ -133,9 +133,9 @@ class GrantingTable(QueueingTable):
 
     def _wait_over(self, waiter: Waiter, now: int) -> None:
         if waiter.link is None:
-            self._leave(waiter)
+            self._give_up(waiter, "disconnected", now)
         elif waiter.link.term != self.term:
-            self._leave(waiter)
+            self._give_up(waiter, "timed_out", now)
             self._hand_on(waiter.keys, now)
         else:
             self._time_out(waiter, now)
@@ -143,7 +143,7 @@ class GrantingTable(QueueingTable):
     def _time_out(self, waiter: Waiter, now: int) -> None:
         link = waiter.link
         assert link is not None
-        self._leave(waiter)
+        self._give_up(waiter, "timed_out", now)
         self._reply(link, TIMED_OUT, waiter.request_id)
         self._results[waiter.op, "timed_out"] += 1
         self.wait["timed_out"].add(now - waiter.arrived_ns)

@@ -302,7 +302,7 @@ class LockTable(TimedTable):
         for waiter in list(self.waiting.get(link.client + acquire_id, ())):
             if key in waiter.keys:
                 self.wait["cancelled"].add(now - waiter.arrived_ns)
-                self._leave(waiter)
+                self._give_up(waiter, "cancelled", now)
                 freed.update(waiter.keys)
         ticket = self._ticket_of_request(key, link.client, acquire_id)
         if ticket is not None:
@@ -334,7 +334,7 @@ class LockTable(TimedTable):
     def _force_release(self, token: bytes, key: bytes, now: int) -> None:
         ticket = self._ticket_with_token(key, token)
         if ticket is not None:
-            self._report_end("force_released", ticket, now)
+            self._report_ticket("force_released", ticket, now)
             self._end(ticket, "operator", now)
             self._send_dropped(ticket, c.DROP_OPERATOR)
             self._hand_on(ticket.keys, now)

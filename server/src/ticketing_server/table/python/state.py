@@ -12,7 +12,7 @@ from typing import NamedTuple
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.wire import DROPPED, OVERLOADED, error
-from ticketing_server.table.deadlines import Deadlines
+from ticketing_server.table.deadlines import MS, NEVER, Deadlines
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.access import forbidden
 from ticketing_server.table.python.counts import QueueLengths, new_histogram
@@ -22,6 +22,8 @@ from ticketing_server.table.python.tokens import Tokens
 from ticketing_server.table.reports import GRACE_TOO_SHORT, REQUEST_FORBIDDEN, Event, TableCounts
 
 _EVENTS_MAX = 1024
+_SLOW_EVENTS_MAX = _EVENTS_MAX // 2
+"""A crowd that gives up at once must leave room for the warnings."""
 WAITERS_PER_REQUEST_ID = 16
 """The maximum number of waiters with the same client id and request id.
 
@@ -86,6 +88,7 @@ class TableState(Tokens):
         self.dirty: list[Link] = []
         self.refused: list[InvalidCommand] = []
         self.events: list[Event] = []
+        self._slow_hold_ns = NEVER
         self._results = defaultdict(int, {("acquire", "granted"): 0, ("release", "released"): 0})
         """The number of requests by (op, result)."""
         self._ended = dict.fromkeys(("released", "lease_over", "operator", "other_client"), 0)
@@ -169,6 +172,10 @@ class TableState(Tokens):
         self.events.clear()
         return events
 
+    def report_slow_holds(self, over_ms: int) -> None:
+        """See `Table.report_slow_holds`."""
+        self._slow_hold_ns = over_ms * MS or NEVER
+
     def take_refused(self) -> list[tuple[int, bytes]]:
         """Return the connections that sent an invalid command since the last call.
 
@@ -230,7 +237,11 @@ class TableState(Tokens):
             }
             self.events.append(Event(GRACE_TOO_SHORT, dict(fields)))
 
-    def _report_end(self, name: str, ticket: Ticket, now: int) -> None:
+    def _report_slow(self, name: str, ticket: Ticket, now: int, reason: str) -> None:
+        if len(self.events) < _SLOW_EVENTS_MAX:
+            self._report_ticket(name, ticket, now, reason=reason)
+
+    def _report_ticket(self, name: str, ticket: Ticket, now: int, **more: object) -> None:
         if len(self.events) < _EVENTS_MAX:
             fields = {
                 "keys": ticket.keys,
@@ -238,4 +249,4 @@ class TableState(Tokens):
                 "client_id": int.from_bytes(ticket.client, "big"),
                 "held_ns": now - ticket.lease.began_ns,
             }
-            self.events.append(Event(name, fields))
+            self.events.append(Event(name, fields | more))

@@ -7,6 +7,7 @@ from itertools import chain
 from ticketing_server.table.deadlines import MS
 from ticketing_server.table.python.holders import Holders, Lease, SetTicket, Ticket, new_ticket
 from ticketing_server.table.python.sharing import SharingTable
+from ticketing_server.table.reports import SLOW_HOLD
 
 
 class TicketTable(SharingTable):
@@ -105,5 +106,8 @@ class TicketTable(SharingTable):
             self.set_ticket_keys -= len(keys)
         self._work += len(keys)
         self._ended[reason] += 1
-        self.hold.add(now - lease.began_ns)
+        held_ns = now - lease.began_ns
+        self.hold.add(held_ns)
+        if held_ns > self._slow_hold_ns and not self.queues.keys().isdisjoint(keys):
+            self._report_slow(SLOW_HOLD, ticket, now, reason)
         return keys

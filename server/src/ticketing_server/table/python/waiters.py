@@ -8,6 +8,7 @@ from ticketing_server.table.link import Link
 from ticketing_server.table.python.queues import Queue, SharedWaiter, Waiter
 from ticketing_server.table.python.state import WAITERS_PER_REQUEST_ID
 from ticketing_server.table.python.tickets import TicketTable
+from ticketing_server.table.reports import WAITER_GAVE_UP
 
 
 class QueueingTable(TicketTable):
@@ -118,6 +119,16 @@ class QueueingTable(TicketTable):
         self._work += len(waiter.keys)
         self._pass_over(waiter)
         self._set_grace(waiter, now + self._limits.reattach_grace_ms * MS)
+
+    def _give_up(self, waiter: Waiter, reason: str, now: int) -> None:
+        """Call `_leave` for a waiter that got nothing, and report the slow tickets before it.
+
+        A shared key may have any number of holders, so only the oldest is reported.
+        """
+        self._leave(waiter)
+        for ticket in dict.fromkeys(map(self.ticket_of, waiter.keys)):
+            if ticket is not None and now - ticket.lease.began_ns > self._slow_hold_ns:
+                self._report_slow(WAITER_GAVE_UP, ticket, now, reason)
 
     def _leave(self, waiter: Waiter) -> None:
         """Remove a waiter from all queues.

@@ -1,0 +1,71 @@
+"""Makes requests slow in four ways, and finds each holder with the default log and the manual."""
+
+from __future__ import annotations
+
+import pytest
+from alerting import Prometheus
+from hosts import Host, Site, eventually
+from runbooks import Reader, follows, on_both_servers
+
+pytestmark = pytest.mark.slow
+ENTRY = "troubleshooting.md#a-request-was-slow"
+# deploy/machines has a real journal.
+JOURNAL = "journalctl() { cat /var/lib/service/log; }"
+
+JOB = """
+import os, pathlib, time, ticketing.sync
+with ticketing.sync.connect(name="{name}") as client, client.acquire("{key}", {options}):
+    pathlib.Path("{name}.began").touch()
+    while not os.path.exists("{name}.done"):
+        time.sleep(0.2)
+"""
+
+
+def start_job(office: Host, name: str, key: str, options: str = "") -> None:
+    """Start a job that holds a key until the file `name.done` exists."""
+    job = JOB.format(name=name, key=key, options=options)
+    office.run(f"python -c '{job}' > {name}.log 2>&1 & echo $! > {name}.pid")
+    eventually((office.home / f"{name}.began").exists, f"{name} has the key")
+
+
+@on_both_servers
+@follows(ENTRY, "logs.md#slow-holds", "logs.md#the-holder-of-a-ticket")
+def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> None:
+    hosts, office = site.cluster(), site.office
+    prometheus = Prometheus(site, reader)
+    (search,) = reader.blocks(ENTRY)
+    for host in hosts:
+        host.profile = JOURNAL
+
+    def expect(*words: str) -> None:
+        def find() -> bool:
+            printed = "".join(host.attempt(reader.use(search)).stdout for host in hosts)
+            lines = reader.saw(printed).splitlines()
+            wanted = (*words, f" peer={office.address}:")
+            return any(all(word in f"{line} " for word in wanted) for line in lines)
+
+        eventually(find, f"a line has {words}")
+
+    start_job(office, "slow-job", "orders/1")
+    office.run("ticketing run orders/1 -- true > patient.log 2>&1 &")
+    eventually(lambda: "orders/1" in reader.admin(site.leader(), "waiters"), "a client waits")
+    office.run("ticketing run --wait 2s orders/1 -- true", code=75)
+    expect(" waiter_gave_up keys=orders/1 ", " label=slow-job;")
+    office.run("touch slow-job.done")
+    expect(" slow_hold keys=orders/1 ", " label=slow-job;", " reason=released ")
+
+    for name in ("first", "second"):
+        start_job(office, name, "pool", "limit=2")
+    office.run("ticketing run --wait 2s --limit 2 pool -- true", code=75)
+    expect(" waiter_gave_up keys=pool ", " label=first;")
+    assert "second" in reader.admin(site.leader(), "tickets --key pool")
+
+    for name, signal in (("killed", "KILL"), ("stopped", "STOP")):
+        start_job(office, name, f"orders/{name}", "lease=15, auto_extend=True")
+        office.run(f"kill -{signal} $(cat {name}.pid)")
+    site.take("orders/killed")
+    assert prometheus.expect("TicketingLeasesRunOut")["runbook_url"].endswith("#leases-run-out")
+    expect(" lease_over keys=orders/killed ", " label=killed;", " disconnected=eof ")
+    expect(" lease_over keys=orders/stopped ", " label=stopped;", " disconnected=idle_timeout ")
+    # The tests named test_slow_holds.py in server/tests have the other reasons, and the setting.
+    reader.understands("operator", "other_client", "cancelled", "--log-slow-holds 0")
