@@ -21,7 +21,12 @@ from measure.servers import Running
 from measure.table import span
 
 RATIO_MAX = 1.03
-JOBS = {"50 × 64": "pairs", "50 × 64, contended": "contended"}
+Job = dict[str, str | float]
+JOBS: dict[str, Job] = {
+    "50 × 64": {"job": "pairs"},
+    "50 × 64, contended": {"job": "contended"},
+    "50 × 64, one contended key": {"job": "contended", "keys": 1},
+}
 HELD = 100_000
 TARGET = release_build.WORKSPACE / "target" / "other"
 HEAD = (
@@ -104,8 +109,8 @@ def _servers(plan: Plan, checkout: Path, scratch: Path) -> Iterator[tuple[str, S
         yield "ticketingd", other, servers.ticketingd
 
 
-def _cpu_us(plan: Plan, job: str, server: Running) -> float:
-    return server_cpu_us(load.run(server, job=job, seconds=plan.seconds, warmup=0.2))
+def _cpu_us(plan: Plan, job: Job, server: Running) -> float:
+    return server_cpu_us(load.run(server, **job, seconds=plan.seconds, warmup=0.2))
 
 
 def _longest_ms(plan: Plan, program: str, held: int) -> float:
