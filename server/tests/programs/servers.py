@@ -50,6 +50,15 @@ def program_name(program: list[str]) -> str:
     return PYTHON_NAME if program == PYTHON else TICKETINGD_NAME
 
 
+def is_static(program: list[str]) -> bool:
+    """Return whether a command runs a build of ticketingd that names no dynamic loader."""
+    for word in program:
+        if word.endswith("/ticketingd"):
+            with open(word, "rb") as file:
+                return b"/ld-" not in file.read(4_096)
+    return False
+
+
 def run(
     program: list[str], *words: str, cwd: Path | None = None, **variables: str
 ) -> subprocess.CompletedProcess[str]:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.programs.servers import Server
+from tests.programs.servers import Server, is_static
 
 HANG = "hang"
 
@@ -20,6 +20,8 @@ class SystemFaults:
     def __init__(self, folder: Path, *servers: Server) -> None:
         if sys.platform != "linux" or shutil.which("cc") is None:
             pytest.skip("these faults need Linux and a C compiler")
+        if any(is_static(server.program) for server in servers):
+            pytest.skip("a static program ignores LD_PRELOAD")
         folder.mkdir()
         self._folder = folder
         source, library = Path(__file__).with_suffix(".c"), folder / "faults.so"

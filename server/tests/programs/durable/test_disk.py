@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import select
 import signal
 import time
@@ -75,7 +76,9 @@ def test_a_hanging_disk_does_not_keep_ticketingd_from_stopping(
         assert answer(server, b"key") == c.REPLY_TIMED_OUT
 
 
-@pytest.mark.parametrize(("error", "text"), [("EIO", "Input/output"), ("ENOSPC", "No space left")])
+@pytest.mark.parametrize(
+    ("error", "text"), [("EIO", "(Input/output|I/O)"), ("ENOSPC", "No space left")]
+)
 def test_a_failed_sync_is_never_tried_again(
     program: list[str], error: str, text: str, tmp_path: Path
 ) -> None:
@@ -85,7 +88,7 @@ def test_a_failed_sync_is_never_tried_again(
             client.acquire(b"other")
             assert client.read_frame() == (0, b"")
             assert server.wait() == 5
-        assert f"{tmp_path} can't be written: {text}" in server.log
+        assert re.search(f"{re.escape(str(tmp_path))} can't be written: {text}", server.log)
         server.start()
         assert answer(server, b"key") == c.REPLY_TIMED_OUT
 

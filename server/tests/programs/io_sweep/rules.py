@@ -12,7 +12,7 @@ from tests.programs.io_sweep.tracer import Call
 EXIT_DATA_DIR, EXIT_DISK, EXIT_SHORTAGE = 4, 5, 6
 _CAUSES = {
     "ENOSPC": r"No space left|disk is full|no disk space",
-    "EIO": r"Input/output error",
+    "EIO": r"Input/output error|I/O error",
     "EMFILE": r"open files",
     "EAGAIN": r"\bthreads?\b|\bprocesses\b",
 }

@@ -17,7 +17,7 @@ from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import make_certificates, start_together
 
 from tests.patience import wait_until_ready
-from tests.programs.servers import Server
+from tests.programs.servers import Server, is_static
 from tests.programs.system_faults import HANG, SystemFaults
 from tools.builds.environments import ROOT
 
@@ -109,7 +109,8 @@ def _run_cluster(folder: Path, program: list[str]) -> None:
         )
         start_together((a, b, c))
         wait_until_ready(a, b, c)
-        assert "the DNS look-up of b.example is taking over 1 s" in a.log
+        # A static program may have musl, which asks all name servers at once.
+        assert is_static(program) or "the DNS look-up of b.example is taking over 1 s" in a.log
 
         # A restarted node rejoins, so the cluster survives the loss of another.
         assert a.terminate() == 0

@@ -37,6 +37,7 @@ CONSOLE_SCRIPT = (
     " (script,) = entry_points(group='console_scripts', name='ticketing-server');"
     " sys.exit(script.load()())"
 )
+IN_USE, IN_USE_IN_MUSL = "Address already in use", "Address in use"
 
 
 class TestExitCodes:
@@ -112,8 +113,8 @@ class TestExitCodes:
                 done = run(program, *arguments, *extra)
                 assert done.returncode == 3
                 said, advice = done.stderr.splitlines()
-                assert said.startswith(
-                    f"{program_name(program)}: {flag} {address}: Address already in use"
+                assert said.replace(IN_USE_IN_MUSL, IN_USE).startswith(
+                    f"{program_name(program)}: {flag} {address}: {IN_USE}"
                 )
                 assert f"{flag} 127.0.0.1:0" in advice or "port 0 picks" in advice
 
@@ -125,8 +126,8 @@ class TestExitCodes:
         done = run(program, "--listen", f"unix:{path}", "--http-listen", "off", "--check")
         assert done.returncode == 3
         (said,) = done.stderr.splitlines()
-        assert said.startswith(
-            f"{program_name(program)}: --listen unix:{path}: Address already in use"
+        assert said.replace(IN_USE_IN_MUSL, IN_USE).startswith(
+            f"{program_name(program)}: --listen unix:{path}: {IN_USE}"
         )
 
     def test_3_for_a_name_that_does_not_resolve(self, program: list[str]) -> None:
@@ -423,5 +424,6 @@ def test_localhost_needs_no_ipv6(program: list[str], tmp_path: Path) -> None:
     with server_at("localhost:5225") as server:
         server.start()
         assert server.values("listen") == ["127.0.0.1:5225"]
-    with server_at("[::1]:5225") as server, pytest.raises(ServerBroken, match="assign requested"):
+    cause = "assign requested|Address not available"
+    with server_at("[::1]:5225") as server, pytest.raises(ServerBroken, match=cause):
         server.start()

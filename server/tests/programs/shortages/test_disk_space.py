@@ -250,7 +250,7 @@ def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
             cluster.restart(2)
             eventually(lambda: "log_unreadable" in leader.log, "it is logged")
             eventually(lambda: state(cluster.nodes[2]) == state(leader), "it catches up")
-        assert "can't be read: Input/output error" in leader.log
+        assert leader.logged("can't be read: (Input/output|I/O) error")
         assert "snapshot_installed" in cluster.nodes[2].log
 
 
