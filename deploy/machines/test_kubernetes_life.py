@@ -74,13 +74,19 @@ def lose_volume(release: Release) -> None:
     machine, plane = release.machine_of(1), release.plane
     plane.run(*steps("lost-volumes"))
     # A provisioner would now offer a new disk.
-    plane.run(
-        f"kubectl wait --for=jsonpath={{.status.phase}}=Released pv/{machine.name} --timeout 5m"
-    )
+    released = "jsonpath={.status.phase}=Released"
+    plane.run(f"kubectl wait pv/{machine.name} --for={released} --timeout 5m")
     eventually(lambda: machine.attempt("findmnt /dev/vdb").returncode, "the disk is unmounted")
     machine.run("wipefs --all /dev/vdb")
     plane.run(f"kubectl delete pv {machine.name}")
     plane.create(volume_of(machine.name))
+
+    def is_placed() -> bool:
+        # The scheduler can miss a new volume, and would look again only after five minutes.
+        plane.attempt(f"kubectl annotate --overwrite pv {machine.name} nudge=$RANDOM")
+        return sum("nodeName" in pod["spec"] for pod in release.pods()) == len(SLOTS)
+
+    eventually(is_placed, "the pod has a machine")
     release.settle()
     assert "new_data_dir" in plane.run(f"{KUBECTL} logs ticketing-1")
 
@@ -119,14 +125,15 @@ def drain(release: Release, slots: Sequence[int]) -> None:
 
 def recover_and_restore(release: Release) -> None:
     plane, client = release.plane, release.client
-    token = client.take("before-the-backup")
+    client.take("before-the-backup")
     plane.run(*steps("administration-and-recovery"))
-    client.take("after-the-backup")
+    token = client.take("after-the-backup")
     stop, dry_run, recover, restore = steps_in("kubernetes-admin.yaml")
     # A terminal goes on after a command that fails.
-    stop = f"set +e\n{choose_grace_and_token(token)}{stop}"
+    stop = f"set +e\n{stop}"
     assert "term" in plane.run(stop + dry_run, code=2)
 
+    recover = choose_grace_and_token(token) + recover
     # The operator chooses slot 0, and forgets to take it out of the loop.
     slip = plane.attempt(stop + recover.replace("on_volume 1", "on_volume 0"))
     assert slip.returncode, slip.stdout
@@ -135,10 +142,11 @@ def recover_and_restore(release: Release) -> None:
 
     assert "recovered:" in plane.run(stop + recover)
     release.settle()
-    assert client.take("after-the-recovery") > token
+    token, before = client.take("after-the-recovery"), token
+    assert token > before
     client.expect_held("after-the-backup")
 
-    assert "restored:" in plane.run(stop + restore)
+    assert "restored:" in plane.run(stop + choose_grace_and_token(token) + restore)
     release.settle()
     assert client.take("after-the-backup") > token
     client.expect_held("before-the-backup")

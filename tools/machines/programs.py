@@ -32,7 +32,9 @@ def packages() -> Path:
 def released_package() -> Path:
     """Return the Debian package of the last release."""
     build = released.export(released.COMMITS[-1]) / "deploy/package/build"
-    folder = cached("released-package", released.COMMITS[-1:], lambda it: run(*_CARGO, build, it))
+    # While both have the same version, cargo would take today's crates for the release's.
+    cargo = ("env", f"CARGO_TARGET_DIR={CACHE / 'target-released'}")
+    folder = cached("released-package", released.COMMITS[-1:], lambda it: run(*cargo, build, it))
     return next(folder.glob("*.deb"))
 
 
