@@ -88,19 +88,27 @@ class Release:
         eventually(lambda: sum(map(is_well, self.pods())) == len(SLOTS), "all pods are well")
 
     def leader(self) -> int:
-        (slot,) = re.findall(r"ticketing-(\d)\S* .* leader ", self.checked_nodes())
-        return int(slot)
-
-    def checked_nodes(self) -> str:
         hosts = ",".join(f"ticketing-{slot}.ticketing-nodes.ticketing.svc" for slot in SLOTS)
-        variables = f"{self.client.variables} TICKETING_URL=ticketings://{hosts}"
-        return Client(self.plane.office, variables).check()
+        check = f"{self.client.variables} TICKETING_URL=ticketings://{hosts}\nticketing check"
+        slots: list[str] = []
+
+        def has_one() -> bool:
+            table = self.plane.attempt(check).stdout.decode()
+            slots[:] = re.findall(r"(?m)^ticketing-(\d)\S* .* leader ", table)
+            return len(slots) == 1
+
+        eventually(has_one, "one node leads")
+        return int(slots[0])
 
     def give_lead(self, slot: int) -> None:
-        if (leader := self.leader()) != slot:
-            admin = f"{KUBECTL} exec ticketing-{leader} -- /ticketingd admin"
-            self.plane.run(f"{admin} transfer --to {slot}")
-        assert self.leader() == slot
+        def leads() -> bool:
+            if (leader := self.leader()) != slot:
+                admin = f"{KUBECTL} exec ticketing-{leader} -- /ticketingd admin"
+                self.plane.attempt(f"{admin} transfer --to {slot}")
+            return leader == slot
+
+        # Starting a command stalls an emulated machine, which can cost its node the lead.
+        eventually(leads, f"slot {slot} leads")
 
     def show(self) -> None:
         """Print what explains a failure."""

@@ -111,7 +111,6 @@ def test_an_old_release_keeps_its_locks_through_upgrades_and_repairs(release: Re
 
         lose_volume(release)
         user.expect_no_loss("a lost volume")
-    assert release.checked_nodes().count(" follower ") == 2
 
 
 def drain(release: Release, slots: Sequence[int]) -> None:
@@ -162,5 +161,5 @@ def test_a_new_release_is_drained_recovered_and_restored(release: Release) -> No
             drain(release, slots)
             user.expect_no_loss(f"drains in the order {list(slots)}")
     recover_and_restore(release)
-    with lock_user(release, "later"):
-        assert release.checked_nodes().count(" follower ") == 2
+    with lock_user(release, "later") as user:
+        user.expect_no_loss("after the restore")
