@@ -37,7 +37,7 @@ def release(office: Office, request: pytest.FixtureRequest) -> Iterator[Release]
 
 
 def upgrade(release: Release, tag: str) -> None:
-    command, _ = steps("upgrades")
+    command = steps("upgrades")[0]
     release.plane.run(with_values(command, f"image.tag={tag}"))
     release.settle()
     for pod in release.pods():
