@@ -208,7 +208,7 @@ def test_the_python_server_meets_each_subject_of_the_cluster_cases(file):
 
 
 def test_the_machines_are_only_in_their_own_level(listed):
-    assert listed("machines") == ["machines"]
+    assert listed("machines") == ["machines/debian", "machines/kubernetes"]
     assert "machines" not in {*listed("full"), *listed("bugs"), *listed("ci", "--share=1/1")}
 
 
