@@ -1,12 +1,15 @@
-// Delays the syncs and answers the DNS look-ups of a program that loads this file with LD_PRELOAD.
+// Delays the syncs, refuses the socket options and answers the DNS look-ups of a program that loads
+// this file with LD_PRELOAD.
 // system_faults.py controls it through the files in the folder FAULTS_FOLDER.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -35,6 +38,16 @@ static int sync_late(long call, int fd) {
 int fsync(int fd) { return sync_late(SYS_fsync, fd); }
 
 int fdatasync(int fd) { return sync_late(SYS_fdatasync, fd); }
+
+int setsockopt(int fd, int level, int option, const void *value, socklen_t length) {
+    char name[TEXT_BYTES], text[TEXT_BYTES];
+    snprintf(name, sizeof name, "option_%d_%d", level, option);
+    if (*read_line(name, text)) {
+        errno = ENOPROTOOPT;
+        return -1;
+    }
+    return (int)syscall(SYS_setsockopt, fd, level, option, value, length);
+}
 
 int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints,
                 struct addrinfo **found) {

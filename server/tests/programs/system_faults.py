@@ -1,4 +1,4 @@
-"""Gives a server process a slow disk or a faulty resolver, whichever program it runs."""
+"""Gives a server process a slow disk, a faulty resolver or a kernel that lacks socket options."""
 
 from __future__ import annotations
 
@@ -27,12 +27,19 @@ class SystemFaults:
         source, library = Path(__file__).with_suffix(".c"), folder / "faults.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
         self._write("look_ups", "")
+        self.variables = {"LD_PRELOAD": str(library), "FAULTS_FOLDER": str(folder)}
+        """The environment variables that give a process these faults."""
         for server in servers:
-            server._env |= {"LD_PRELOAD": str(library), "FAULTS_FOLDER": str(folder)}
+            server._env |= self.variables
 
     def delay_syncs(self, seconds: float) -> None:
         """Set how long each sync takes. This also affects those that have begun."""
         self._write("sync_ms", str(int(1_000 * seconds)))
+
+    def refuse_options(self, level: int, *options: int) -> None:
+        """Make `setsockopt` fail for these options."""
+        for option in options:
+            self._write(f"option_{level}_{option}", "refused")
 
     def resolve(self, name: str, *addresses: str) -> None:
         """Set the answer for a name below `.example`: addresses, none for a failure, or `HANG`."""

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from ticketing_server.dispatcher.interface import Peer
+from ticketing_server.driver.socket_options import set_optional
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.settings.addresses import Address
 
@@ -212,18 +213,18 @@ def prepare(accepted: socket.socket, peer: Peer, keepalive_s: int) -> None:
     accepted.setblocking(False)
     if peer.transport == "unix":
         return
-    accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     silent_s = c.SILENCE_KEEPALIVES * keepalive_s
-    if hasattr(socket, "TCP_USER_TIMEOUT"):
-        # The kernel can't distinguish a slow reader from a dead client. Disconnecting slow readers
-        # is the dispatcher's job, so the kernel's timeout must be longer than the dispatcher's.
-        vanished_ms = max(silent_s * 1000, 2 * c.SLOW_READER_TIMEOUT_MS)
-        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, vanished_ms)
+    # The kernel can't distinguish a slow reader from a dead client. Disconnecting slow readers
+    # is the dispatcher's job, so the kernel's timeout must be longer than the dispatcher's.
+    vanished_ms = max(silent_s * 1000, 2 * c.SLOW_READER_TIMEOUT_MS)
+    set_optional(accepted, socket.IPPROTO_TCP, TCP_NODELAY=1, TCP_USER_TIMEOUT=vanished_ms)
     if peer.protocol == 3:
         # Protocol version 3 has no pings, so rely on TCP keep-alive to detect dead clients.
-        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in (("TCP_KEEPIDLE", keepalive_s), ("TCP_KEEPINTVL", keepalive_s)):
-            if hasattr(socket, option):
-                accepted.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
-        if hasattr(socket, "TCP_KEEPCNT"):
-            accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, c.SILENCE_KEEPALIVES)
+        set_optional(accepted, socket.SOL_SOCKET, SO_KEEPALIVE=1)
+        set_optional(
+            accepted,
+            socket.IPPROTO_TCP,
+            TCP_KEEPIDLE=keepalive_s,
+            TCP_KEEPINTVL=keepalive_s,
+            TCP_KEEPCNT=c.SILENCE_KEEPALIVES,
+        )

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from ticketing_server.driver.clients.timeouts import Timeout
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.peers.host import PeerHost, PeerSettings
+from ticketing_server.driver.socket_options import set_optional
 from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import (
     BULK,
@@ -148,9 +149,9 @@ class Channel(asyncio.Protocol):
         self.transport.set_write_buffer_limits(high=_CHUNKS_HIGH, low=_CHUNKS_LOW)
         sock = transport.get_extra_info("socket")
         if sock is not None:
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if hasattr(socket, "TCP_USER_TIMEOUT"):
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)
+            set_optional(
+                sock, socket.IPPROTO_TCP, TCP_NODELAY=1, TCP_USER_TIMEOUT=UNACKNOWLEDGED_MS
+            )
         too_long = partial(self.close, "the handshake took too long")
         self._timer = Timeout(self._peers.loop, HANDSHAKE_S, too_long)
         self._peers.handshaking(self)
