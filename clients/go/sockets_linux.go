@@ -13,12 +13,8 @@ func prepareSocket(network, _ string, conn syscall.RawConn) error {
 	if network == "unix" {
 		return nil
 	}
-	var failed error
-	err := conn.Control(func(fd uintptr) {
-		failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout, userTimeoutMs)
+	return conn.Control(func(fd uintptr) {
+		// Some kernels refuse the option, and the client works without it.
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout, userTimeoutMs)
 	})
-	if err != nil {
-		return err
-	}
-	return failed
 }

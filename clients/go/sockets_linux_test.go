@@ -1,0 +1,17 @@
+package ticketing
+
+import (
+	"net"
+	"path/filepath"
+	"testing"
+)
+
+// The kernel refuses TCP options on a Unix socket, as some sandboxes do on every socket.
+func TestARefusedSocketOptionIsIgnored(t *testing.T) {
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "s")})
+	must(t, err)
+	defer socket.Close()
+	raw, err := socket.SyscallConn()
+	must(t, err)
+	must(t, prepareSocket("tcp4", "", raw))
+}
