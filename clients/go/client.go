@@ -39,7 +39,8 @@ type Client struct {
 //
 // Invalid arguments fail immediately with ErrInvalidArgument. Dial fails within seconds with
 // ErrConnection if no endpoint can be reached (see [ConnectFor]), or with ErrAuth if the secret is
-// wrong. The context applies only to dialling, not to the returned client.
+// wrong. The context applies only to dialling, not to the returned client. If it ends first, Dial
+// returns the context's error, and logs a warning that says why any attempts have failed.
 func Dial(ctx context.Context, url string, options ...Option) (*Client, error) {
 	gathered, err := gather(options)
 	if err != nil {

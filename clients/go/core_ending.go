@@ -169,8 +169,7 @@ func (c *core) close(waiting *call, nowNs int64) {
 	}
 	c.closedBecause = "the client is closed"
 	c.isClosing, c.closeTimer = true, newCloseTimer(nowNs)
-	c.settleCall(c.opening, newError(KindClosed, "%s", c.closedBecause))
-	c.opening = nil
+	c.abandonOpening()
 	c.writeOff(nowNs)
 	c.tickClose(nowNs)
 	if c.finishCloseIfAnswered(nowNs); c.isClosing {
