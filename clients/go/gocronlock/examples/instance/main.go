@@ -29,19 +29,21 @@ func main() {
 
 	var scheduler gocron.Scheduler
 	var task gocron.Task
+	var closeLocks func(context.Context) error
 	if os.Args[1] == "locker" {
 		locker := gocronlock.NewLocker(client, 150*time.Millisecond, gocronlock.Options{})
+		closeLocks = locker.Close
 		scheduler, err = gocron.NewScheduler(gocron.WithDistributedLocker(locker))
-		task = gocron.NewTask(func(ctx context.Context) error {
-			return locker.WithTicket(ctx, "invoices", sendInvoices)
+		task = gocron.NewTask(func(ctx context.Context) {
+			report(locker.WithTicket(ctx, "invoices", sendInvoices))
 		})
 	} else {
 		elector := gocronlock.NewElector(client, "billing", gocronlock.Options{})
-		defer elector.Close(context.Background())
+		closeLocks = elector.Close
 		scheduler, err = gocron.NewScheduler(gocron.WithDistributedElector(elector),
 			gocron.WithGlobalJobOptions(gocron.WithSingletonMode(gocron.LimitModeReschedule)))
-		task = gocron.NewTask(func(ctx context.Context) error {
-			return elector.WithTicket(ctx, sendInvoices)
+		task = gocron.NewTask(func(ctx context.Context) {
+			report(elector.WithTicket(ctx, sendInvoices))
 		})
 	}
 	check(err)
@@ -49,21 +51,33 @@ func main() {
 	check(err)
 	scheduler.Start()
 	<-ctx.Done()
-	check(scheduler.Shutdown())
+	check(scheduler.Shutdown()) // If a job is still running, its key must stay locked.
+	closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	report(closeLocks(closing))
 }
 
 func sendInvoices(ctx context.Context, ticket *ticketing.Ticket) error {
 	file, err := os.OpenFile(os.Getenv("JOB_LOG"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
-	check(err)
+	if err != nil {
+		return err
+	}
 	defer file.Close()
-	_, err = fmt.Fprintln(file, "start", os.Getpid(), ticket.Token())
-	check(err)
+	if _, err := fmt.Fprintln(file, "start", os.Getpid(), ticket.Token()); err != nil {
+		return err
+	}
 	select {
 	case <-time.After(100 * time.Millisecond):
 	case <-ctx.Done():
 	}
 	_, err = fmt.Fprintln(file, "end", os.Getpid(), ticket.Token())
 	return errors.Join(err, ctx.Err())
+}
+
+func report(err error) {
+	if err != nil {
+		log.Print(err)
+	}
 }
 
 func check(err error) {

@@ -1,0 +1,59 @@
+package ticketing
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestTheReadmesProgramsReleaseAfterSIGTERM(t *testing.T) {
+	slow(t)
+	programs := regexp.MustCompile("(?s)```go\n(package main\n.*?)```").FindAllStringSubmatch(readme(t), -1)
+	if len(programs) == 0 {
+		t.Fatal("the README has no program")
+	}
+	s := startServer(t, nil)
+	for _, found := range programs {
+		path := buildWithEndlessWork(t, found[1])
+		program := exec.CommandContext(testContext(t), path)
+		// With one processor, the client can write a release only if the program waits for it.
+		program.Env = append(os.Environ(), "TICKETING_URL="+s.url, "GOMAXPROCS=1")
+		output, err := program.StdoutPipe()
+		must(t, err)
+		must(t, program.Start())
+		_, err = bufio.NewReader(output).ReadString('\n')
+		must(t, err)
+		must(t, program.Process.Signal(syscall.SIGTERM))
+		if err := program.Wait(); program.ProcessState.ExitCode() != 1 {
+			t.Errorf("got %v, not exit code 1", err)
+		}
+		s.expectEmpty()
+	}
+}
+
+// buildWithEndlessWork builds a program so that it works until its context ends, under a lease that
+// outlasts the test. It returns the executable's path.
+func buildWithEndlessWork(t *testing.T, source string) string {
+	t.Helper()
+	for old, changed := range map[string]string{
+		"return nil":    "<-ctx.Done(); return ctx.Err()",
+		`Dial(ctx, "")`: fmt.Sprintf(`Dial(ctx, "", ticketing.Lease(%d))`, 2*patience),
+	} {
+		if strings.Count(source, old) != 1 {
+			t.Fatalf("the program must have %q once:\n%s", old, source)
+		}
+		source = strings.Replace(source, old, changed, 1)
+	}
+	path := filepath.Join(t.TempDir(), "main")
+	must(t, os.WriteFile(path+".go", []byte(source), 0o600))
+	if output, err := exec.Command("go", "build", "-o", path, path+".go").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	return path
+}
