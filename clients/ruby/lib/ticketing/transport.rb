@@ -121,8 +121,14 @@ module Ticketing
     end
 
     def prepare(socket)
-      socket.setsockopt(:TCP, :NODELAY, true)
-      socket.setsockopt(:TCP, Socket::TCP_USER_TIMEOUT, USER_TIMEOUT_MS) if Socket.const_defined?(:TCP_USER_TIMEOUT)
+      try_option(socket, :NODELAY, true)
+      try_option(socket, Socket::TCP_USER_TIMEOUT, USER_TIMEOUT_MS) if Socket.const_defined?(:TCP_USER_TIMEOUT)
+    end
+
+    def try_option(socket, name, value)
+      socket.setsockopt(:TCP, name, value)
+    rescue SystemCallError
+      nil # Some kernels refuse an option, and the client works without it.
     end
 
     def certificate_hint

@@ -49,8 +49,7 @@ module Ticketing
 
       @closed_because = 'the client is closed'
       @is_closing = true
-      settle_call(@opening, error: ClosedError.new(@closed_because))
-      @opening = nil
+      abandon_opening if @opening
       write_off(now_ns)
       @close_timer = CloseTimer.new(now_ns)
       tick_close(now_ns)

@@ -105,6 +105,11 @@ module Ticketing
       due_ns ? due_ns > deadline_ns : false
     end
 
+    # Returns an error that lists the failed attempts of the current round, or nil if there are none.
+    def failure_so_far
+      @rounds.result if @rounds.any_failed?
+    end
+
     # Drops the connection and reconnects, as if the connection had failed.
     def reconnect(reason, now_ns)
       drop(ConnectionError.new(reason), now_ns)

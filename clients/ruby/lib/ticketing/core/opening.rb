@@ -16,11 +16,21 @@ module Ticketing
     # Called when the initial connection has failed on every endpoint. Shuts the client down if
     # authentication failed or there is no time left to retry.
     def opening_failed(error, now_ns)
+      @round_failure = error
       return if !error.is_a?(AuthError) && !@link.next_round_after?(@opening_until_ns)
 
       settle_call(@opening, error:)
       @opening = nil
       finish("the client could not be opened: #{error.message}", now_ns)
+    end
+
+    # Ends the initial connection early. Logs why the attempts have failed, because an interrupted
+    # caller gets only its own exception.
+    def abandon_opening
+      failure = @round_failure || @link.failure_so_far
+      log(:warn, "connecting was cancelled: #{failure.message}") if failure
+      settle_call(@opening, error: ClosedError.new(@closed_because))
+      @opening = nil
     end
   end
 end

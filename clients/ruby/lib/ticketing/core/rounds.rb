@@ -114,6 +114,10 @@ module Ticketing
       @failures[attempt] = error
     end
 
+    def any_failed?
+      !@failures.empty?
+    end
+
     # Records the leader address reported by a server, if any, so that the client tries that address
     # next.
     def leader_named(leader, named_by)
