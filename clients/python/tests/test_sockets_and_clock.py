@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _socket
 import socket
 import time
 
@@ -30,6 +31,21 @@ def test_options_of_the_socket(server: ServerThread) -> None:
     with ticketing.sync.connect(server.url) as blocking:
         (connection,) = blocking._runner_here().driver.connections.values()
         assert connection.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+
+
+@pytest.mark.parametrize("option", ["TCP_NODELAY", "TCP_USER_TIMEOUT"])
+def test_a_refused_socket_option_fails_no_connection(
+    server: ServerThread, monkeypatch: pytest.MonkeyPatch, option: str
+) -> None:
+    monkeypatch.setattr(_socket, option, 9_999, raising=False)  # No kernel knows this option.
+
+    async def main() -> None:
+        async with ticketing.connect(server.url) as client:
+            await client.ping()
+
+    run(main)
+    with ticketing.sync.connect(server.url) as blocking:
+        blocking.ping()
 
 
 @pytest.mark.skipif(

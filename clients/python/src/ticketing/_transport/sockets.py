@@ -9,6 +9,7 @@ import _socket
 import errno
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ticketing._core.urls import Endpoint
@@ -62,9 +63,10 @@ def new_socket(
     try:
         sock.setblocking(False)
         if not endpoint.path:
-            sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
-            if hasattr(_socket, "TCP_USER_TIMEOUT"):
-                sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_USER_TIMEOUT, _USER_TIMEOUT_MS)
+            for name, value in (("TCP_NODELAY", 1), ("TCP_USER_TIMEOUT", _USER_TIMEOUT_MS)):
+                # The platform may lack an option, and a sandbox or an emulator may refuse it.
+                with suppress(AttributeError, OSError):
+                    sock.setsockopt(_socket.IPPROTO_TCP, getattr(_socket, name), value)
     except BaseException:
         sock.close()
         raise
