@@ -173,3 +173,16 @@ def test_close_while_opening() -> None:
     assert call.waiter.kind == "closed"
     assert rig.disconnects == [1]
     assert rig.core.next_deadline_ns() is None
+
+
+@pytest.mark.parametrize("connects", [False, True])
+def test_an_abandoned_opening_logs_why_it_had_not_connected(connects: bool) -> None:
+    rig = Rig(connect_for_ms=60_000).open()
+    rig.lose("the certificate is not trusted")
+    rig.until_connecting()
+    if connects:
+        rig.ready()
+    rig.close()
+    rig.close()
+    warnings = [text for level, text in rig.logs if level == "warning"]
+    assert ["not trusted" in text for text in warnings] == ([] if connects else [True])

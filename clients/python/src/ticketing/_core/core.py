@@ -111,7 +111,7 @@ class ClientCore:
 
         If the client is already closing, just wait for the shutdown to finish.
         """
-        self._opening.settle(ClosedError("the client is closed"))
+        self._opening.abandon()
         self._ending.close(waiter, now_ns)
 
     def crash(self, cause: BaseException, now_ns: int) -> None:
@@ -270,6 +270,7 @@ class ClientCore:
                 self._ending.finish_close(now_ns)
             return
         if self._opening.is_under_way:
+            self._opening.failure = str(error)
             if self._opening.is_over_after(error):
                 self._opening.settle(error)
                 self._ending.closed_by = error
