@@ -15,7 +15,9 @@ import pytest
 from conftest import LONG
 from rig import Rig, S
 from shell import COMMAND, environment, finish, running
-from ticketing._cli.holder import OPTIONS
+from ticketing._cli import holder
+from ticketing._cli.requests import RunRequest
+from ticketing._options import Options
 from ticketing._wire import constants_gen as c
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import (
@@ -67,9 +69,17 @@ def test_the_command_waits_for_a_relay(line: str) -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.parametrize(("has_follower", "seconds"), [(False, 3), (True, 12)])
-def test_only_a_follower_prolongs_the_attempts(has_follower: bool, seconds: int) -> None:
-    own = OPTIONS.core_settings()
+@pytest.mark.parametrize(
+    ("has_follower", "wait", "seconds"),
+    [(False, None, 3), (True, None, 12), (True, 0, 12), (True, 1, 3), (True, 5, 6.5)],
+)
+def test_a_follower_prolongs_the_attempts_unless_a_wait_bounds_them(
+    monkeypatch: pytest.MonkeyPatch, has_follower: bool, wait: float | None, seconds: float
+) -> None:
+    given: list[Options] = []
+    monkeypatch.setattr(holder, "Client", given.append)
+    holder.connect_within_wait(RunRequest(("k",), ("true",), wait=wait))
+    own = given[0].core_settings()
     rig = Rig(connect_for_ms=own.connect_for_ms, relay_wait_ms=own.relay_wait_ms).open()
     began = rig.now
     if has_follower:
