@@ -153,6 +153,11 @@ def open_bash(url: str) -> Screen:
     return screen
 
 
+def started(screen: Screen) -> int:
+    """Wait for a line such as `up 123`, and return its number."""
+    return int(screen.expect(r"up \d+\r")[3:])
+
+
 def is_stopped(pid: int) -> bool:
     """Return whether a process is suspended."""
     return b"T" in subprocess.check_output(["ps", "-o", "stat=", "-p", str(pid)])

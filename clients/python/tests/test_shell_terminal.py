@@ -20,7 +20,9 @@ from shell import (
     is_stopped,
     open_bash,
     parent_of,
+    started,
 )
+from ticketing._cli.interrupts import is_ended_by
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
@@ -98,11 +100,6 @@ def test_a_closed_window_ends_the_command(server: ServerThread) -> None:
     # The `server` fixture checks at teardown that no tickets or waiters remain.
 
 
-def started(screen: Screen) -> int:
-    """Wait for a line such as `up 123`, and return its number."""
-    return int(screen.expect(r"up \d+\r")[3:])
-
-
 @only_linux
 @pytest.mark.parametrize("rest", ["", "| cat"])
 @pytest.mark.parametrize("wrapper", WRAPPERS)
@@ -155,6 +152,20 @@ def test_ctrl_c_reaches_a_step_in_another_group(screen: Screen, tmp_path: Path) 
     started(screen)
     screen.type(CTRL_C)
     screen.expect("prompt> ")
+
+
+@pytest.mark.parametrize(
+    ("code", "after_s", "expected"),
+    [(-2, 60, True), (130, 60, True), (1, 1.9, True), (1, 2.1, False), (0, 0, False)],
+)
+def test_which_ends_are_put_down_to_ctrl_c(code: int, after_s: float, expected: bool) -> None:
+    assert is_ended_by(signal.SIGINT, code, after_s) is expected
+
+
+@only_linux
+def test_a_run_that_is_typed_at_the_prompt_starts_in_the_foreground(screen: Screen) -> None:
+    screen.type(f"{RUN} sh -c 'echo up $$; exec sleep 600'\n")
+    assert started(screen) == screen.foreground
 
 
 def test_ctrl_c_arrives_once(screen: Screen) -> None:

@@ -22,6 +22,8 @@ class Message(enum.IntEnum):
     """To the front: nothing is left to kill. The number is the exit code, or -N for signal N."""
     WITNESSED = 6
     """From the witness, through the keeper, to the front: the command's group got this signal."""
+    STRANDED = 7
+    """To the keeper: end the command, because it waits for a terminal that it can never get."""
 
 
 class Channel:

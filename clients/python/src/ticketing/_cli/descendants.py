@@ -93,12 +93,17 @@ class Descendants:
             return not send_to_group(self.group, 0)
         return not (self._find() if self._bystanders else _has_children())
 
-    def send(self, *numbers: int, skip_group: bool = False) -> None:
-        """Send each signal once to every process, or only to those outside the command's group."""
+    def send(self, *numbers: int, skip_group: bool = False, skip_daemons: bool = False) -> None:
+        """Send each signal once to every process.
+
+        `skip_group` leaves out the command's group, and `skip_daemons` all other sessions.
+        """
         found = self._find()
         groups = set() if found else {self.group}
         singles = []
         for pid, (group, session) in found.items():
+            if skip_daemons and session != os.getsid(0):
+                continue
             # Signalling a group also reaches a process that was forked after the search. But a
             # group in our own session may contain processes that aren't descendants.
             if group == self.group or (group > 1 and session != os.getsid(0)):

@@ -92,6 +92,8 @@ class _Front:
             elif message is Message.WITNESSED:
                 terminal.group_signalled(sent)
             terminal.follow_stopped_group()
+            if terminal.is_out_of_reach:
+                self._channel.send(Message.STRANDED)
         return None
 
     def _wait_for_keeper(self) -> int:

@@ -17,6 +17,7 @@ from ticketing._cli.channel import Channel, Message
 from ticketing._cli.command import Command
 from ticketing._cli.descendants import LOOK_S, Descendants
 from ticketing._cli.holder import Holder, release
+from ticketing._cli.interrupts import INTERRUPTS, is_ended_by
 from ticketing._cli.outcomes import Exit, report, say, shown
 from ticketing._cli.requests import RunRequest
 from ticketing._cli.signals import ENDING, TERMINATING, Signals, send_to_group
@@ -81,6 +82,9 @@ class _Keeper:
         self._is_running = False
         self._is_interrupted = False
         """Whether the job was asked to end by a signal."""
+        self._is_stranded = False
+        self._typed: dict[int, float] = {}
+        """When the terminal last sent each interrupt to the command's group."""
         self._passed_on: dict[tuple[int, bool], float] = {}
         """When each signal was last passed on, and whether the front had sent it."""
 
@@ -131,16 +135,22 @@ class _Keeper:
             self._channel.send(Message.ENDED)
             return Exit.OK if self._is_given_up() else Exit.LOST
         outcome = self._wait_for_the_end(ticket)
+        ended = monotonic()
         if outcome is Exit.OVERDUE:
             limit_s = self._request.at_most
             say(f"the command has run for its --at-most of {limit_s:g} s: ending the command")
         elif outcome is Exit.LOST:
             problem = "is lost" if ticket.is_lost else "could not be renewed"
             say(f"the ticket for {shown(self._request.keys)} {problem}: ending the command")
+        elif self._is_stranded:
+            say("the command needs the terminal, but its caller has exited: ending the command")
         if self._has_exited() or self._channel.is_over:
             self._leave_terminal()  # This may reveal that the command exited because of Ctrl-C.
-        is_over = (self._has_exited() and outcome is Exit.OK) or self._end_descendants(ticket)
+        is_finished = self._has_exited() and outcome is Exit.OK and not self._fatal_interrupt(ended)
+        is_over = is_finished or self._end_descendants(ticket)
         self._leave_terminal()
+        if number := self._fatal_interrupt(ended):
+            self._channel.send(Message.WITNESSED, number)
         self._is_running = False
         self._channel.send(Message.ENDED, self._descendants.exit_code or 0)
         if not is_over:
@@ -159,6 +169,11 @@ class _Keeper:
         """Return whether the command has ended on its own, not because of a signal."""
         code = self._descendants.exit_code
         return code is not None and code >= 0 and not self._is_interrupted
+
+    def _fatal_interrupt(self, ended: float) -> int:
+        """Return the terminal's signal that made the command end at this time, or 0."""
+        code = self._descendants.exit_code
+        return next((n for n, at in self._typed.items() if is_ended_by(n, code, ended - at)), 0)
 
     def _leave_terminal(self) -> None:
         """Give the terminal back, and handle the signals that it has sent until then."""
@@ -188,7 +203,9 @@ class _Keeper:
         """
         notice_s = min(self._request.kill_after + _kill_ahead_s(ticket), ticket.lease / 4)
         due = monotonic() + (self._request.at_most or math.inf)
-        while self._descendants.exit_code is None and not self._channel.is_over:
+        while self._descendants.exit_code is None and not (
+            self._channel.is_over or self._is_stranded
+        ):
             left_s = ticket.remaining - notice_s
             if left_s <= 0:
                 return Exit.LOST
@@ -262,6 +279,8 @@ class _Keeper:
             self._spread(witness.reports())
         if message is Message.START:
             self._may_start = True
+        elif message is Message.STRANDED:
+            self._is_stranded = True
         elif message is Message.SIGNAL:
             self._pass_on(sent, from_front=True)
         for number in filter(ENDING.__contains__, numbers):
@@ -273,8 +292,15 @@ class _Keeper:
     def _spread(self, numbers: Iterable[int]) -> None:
         """Pass on signals that only the command's group got, to the front and the other groups."""
         for number in numbers:
+            is_heeded = number in TERMINATING and signal.getsignal(number) is not signal.SIG_IGN
+            if number in INTERRUPTS:
+                self._typed[number] = monotonic()  # A console survives it, and so must its caller.
+                if is_heeded and self._terminal.is_own_job:
+                    # The command got the terminal unasked, and may wait for a step under `timeout`.
+                    self._descendants.send(number, skip_group=True, skip_daemons=True)
+                continue
             self._channel.send(Message.WITNESSED, number)
-            if number in TERMINATING and signal.getsignal(number) is not signal.SIG_IGN:
+            if is_heeded:
                 self._is_interrupted = True
                 self._descendants.send(number, skip_group=True)
 

@@ -2,8 +2,8 @@
 
 The separate group makes it possible to terminate the command along with any processes it has
 started. However, a process outside the foreground group is stopped when it reads from the terminal.
-An interactive command therefore gets the terminal at its start. Any other command gets it only when
-it asks, because a pager or the calling script may need it.
+If the run is a job of its own, the command therefore gets the terminal at its start. Otherwise, it
+gets the terminal only when it asks, because a pager or the caller may need it.
 """
 
 from __future__ import annotations
@@ -11,17 +11,16 @@ from __future__ import annotations
 import os
 import signal
 import time
-from contextlib import suppress
 
-from ticketing._cli.descendants import is_running, stat_of
+from ticketing._cli.descendants import is_running
 from ticketing._cli.signals import ASKING, send_to_group
 from ticketing._cli.witness import Witness, repeat_for_own_group
 
 _REACTION_S = 2.0
 """For how many seconds a signal to the group explains a stop of the command. `su` and `runuser`
 stop themselves with SIGSTOP when their child has stopped."""
-_WAITS_FOR_CHILD = ("do_wait", "kernel_wait", "sigsuspend", "do_sigtimedwait", "0")
-"""Where Linux shows a process that only waits for its child. Another user's process shows 0."""
+_RETRY_S = 0.25
+"""After how many seconds the command may ask again, if its job can't be suspended."""
 
 
 class Terminal:
@@ -31,6 +30,10 @@ class Terminal:
         self.group = 0
         """The command's process group."""
         self._own_group = os.getpgrp()  # This is 0 if the group began in another PID namespace.
+        self.is_own_job = self._own_group == os.getpid()
+        """Whether the front leads its process group, as it does if it was typed at a prompt."""
+        self.is_out_of_reach = False
+        """Whether the command has asked for the terminal, and can never get it."""
         self._last_stop = (0, 0.0)
         """The latest stop signal that the command's group got, and until when it counts."""
         self._is_stopped = False
@@ -49,12 +52,7 @@ class Terminal:
         if self.witness is None:
             return  # Ctrl-C would no longer reach the calling script.
         self.witness.join(group)
-        # A script's `&` leaves the run in the foreground group, but with these signals ignored.
-        is_detached = all(
-            signal.getsignal(number) is signal.SIG_IGN for number in (signal.SIGINT, signal.SIGQUIT)
-        )
-        is_interactive = _foreground_of(0) == _foreground_of(1) == self._own_group > 0
-        if is_interactive and not is_detached and not _has_busy_caller(self._own_group):
+        if self.is_own_job and _foreground_of(0) == _foreground_of(1) == self._own_group:
             self._set_foreground(group)
 
     def command_stopped(self, number: int) -> None:
@@ -108,11 +106,20 @@ class Terminal:
         is_pause = number == signal.SIGTSTP
         needs_terminal = not is_pause or self._is_handed_over()
         is_killed = False
-        if is_pause or _foreground_of(self._fd) not in (self._own_group, self.group):
+        must_wait = not is_pause and _foreground_of(self._fd) not in (self._own_group, self.group)
+        if must_wait and self._own_group == os.getsid(0):
+            # The session leader's group, as under `ssh -t`, can't be suspended. It gets the
+            # terminal back from whoever has borrowed it.
+            time.sleep(_RETRY_S)
+        elif must_wait or is_pause:
             self.take_back()
             # An outer run would take SIGTSTP for Ctrl-Z, and never hand over the terminal.
             is_nested = "TICKETING_TOKEN" in os.environ
-            is_killed = _stop_own_group(number if is_nested else signal.SIGTSTP)
+            arrived = _stop_own_group(number if is_nested else signal.SIGTSTP)
+            is_killed = bool(arrived - {signal.SIGCONT})
+            if must_wait and not arrived and _foreground_of(self._fd) not in (-1, self._own_group):
+                self.is_out_of_reach = True  # No shell brings an orphaned group to the foreground.
+                return
         if needs_terminal and _foreground_of(self._fd) == self._own_group:
             self._set_foreground(self.group)
         # After `kill %1`, the keeper resumes the command once it has passed on the signal. If the
@@ -137,18 +144,6 @@ class Terminal:
             signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 
 
-def _has_busy_caller(group: int) -> bool:
-    """Return whether an ancestor in this group does more than wait, and may read the terminal."""
-    pid = os.getppid()
-    with suppress(OSError, ValueError):
-        while int((stat := stat_of(pid))[2]) == group:
-            with open(f"/proc/{pid}/wchan", encoding="ascii") as place:
-                if stat[0] != b"S" or not place.read().startswith(_WAITS_FOR_CHILD):
-                    return True
-            pid = int(stat[1])
-    return False
-
-
 def _foreground_of(fd: int) -> int:
     try:
         return os.tcgetpgrp(fd)
@@ -156,19 +151,22 @@ def _foreground_of(fd: int) -> int:
         return -1  # This is not the controlling terminal, or it was closed.
 
 
-def _stop_own_group(stop: int) -> bool:
+def _stop_own_group(stop: int) -> set[int]:
     """Suspend the current process group, as Ctrl-Z does, until the user resumes it.
 
-    Return whether SIGTERM or SIGHUP has arrived meanwhile.
+    Return which of SIGCONT, SIGTERM and SIGHUP have arrived meanwhile. SIGCONT is missing if the
+    group is orphaned, because the kernel doesn't suspend such a group.
     """
     ending = {one for one in (signal.SIGHUP, signal.SIGTERM) if callable(signal.getsignal(one))}
-    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ending)
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {*ending, signal.SIGCONT})
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {stop})
     # Use the default signal actions while this process is suspended. There is no need to forward
     # SIGCONT, because the caller resumes the command explicitly.
     handlers = {number: signal.signal(number, signal.SIG_DFL) for number in (stop, signal.SIGCONT)}
     os.kill(0, stop)
+    arrived: set[int] = {*(ending - blocked), signal.SIGCONT}
+    arrived &= signal.sigpending()
+    signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
     for number, handler in handlers.items():
         signal.signal(number, handler)
-    arrived = ending & (signal.sigpending() - blocked)
-    signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
-    return bool(arrived)
+    return arrived

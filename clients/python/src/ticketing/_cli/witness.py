@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from ticketing._cli.channel import Channel, Message
 from ticketing._cli.descendants import die_with_parent, stat_of
+from ticketing._cli.interrupts import INTERRUPTS
 from ticketing._cli.signals import ASKING
 
 _FOR_THE_FOREGROUND = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
@@ -110,7 +111,7 @@ def _report(channel: Channel) -> None:
             is_from_kernel = found.si_code > 0
             if not (is_from_kernel or (mark and mark.si_pid == found.si_pid)):
                 continue
-            if number in (signal.SIGINT, signal.SIGQUIT) and _is_interactive_shell(os.getpgrp()):
+            if number in INTERRUPTS and _is_interactive_shell(os.getpgrp()):
                 continue  # At its prompt, Ctrl-C only discards the line.
         channel.send(Message.WITNESSED, signal.SIGSTOP if number == _REPORT_STOP else number)
 

@@ -1,0 +1,17 @@
+"""A console that survives Ctrl-C. It starts a daemon, and exits with the code that is typed."""
+
+import signal
+import subprocess
+import sys
+
+input("name? ")
+# Unlike a shell's `&`, this leaves SIGINT with its default action.
+daemon = subprocess.Popen(
+    ["sleep", "600"],
+    start_new_session=sys.argv[1] == "session",
+    process_group=0 if sys.argv[1] == "group" else None,
+)
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+print("up", daemon.pid)
+signal.sigwait({signal.SIGINT})
+sys.exit(int(input("code? ")))
