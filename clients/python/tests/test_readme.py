@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
+import json
 import re
 import subprocess
 import sys
@@ -11,6 +13,7 @@ from pathlib import Path
 import pytest
 import ticketing
 import ticketing.sync
+from conftest import LONG
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
 
@@ -82,3 +85,50 @@ def test_every_public_name_is_documented() -> None:
                         inspect.isfunction(what) or isinstance(what, property)
                     ):
                         assert what.__doc__, f"{name}.{member}"
+
+
+def test_the_example_of_try_acquire_holds_its_key(server: ServerThread) -> None:
+    (code,) = re.findall(r"```python\n(if [^\n]*try_acquire.*?)```", README, re.DOTALL)
+    with ticketing.sync.connect(server.url) as client:
+        holders: list[int] = []
+
+        def count_holders(_token: int) -> None:
+            holders.append(client.inspect("report").holder_count)
+
+        exec(code, {"client": client, "build_report": count_holders})
+        count_holders(0)
+    assert holders == [1, 0]
+
+
+def test_the_example_turns_an_event_into_json() -> None:
+    (code,) = re.findall(r"`(json\.dumps.*?)`", README)
+    event = ticketing.events.Lost(("a", b"\xff"), 7, ticketing.LostReason.EXPIRED)
+    text = eval(code, {"json": json, "dataclasses": dataclasses, "event": event})
+    assert json.loads(text)["token"] == 7
+
+
+@pytest.mark.parametrize(
+    ("example", "start", "wait"),
+    [
+        ("quickstart.py", "asyncio", "await ticket.wait_lost()"),
+        ("first_lock.py", "signal", "client.ping()"),
+    ],
+)
+def test_the_handler_for_sigterm_frees_the_key(example: str, start: str, wait: str) -> None:
+    (handler,) = re.findall(rf"`({start}\.[^`]*SIGTERM[^`]*)`", README)
+    text = (ROOT / "examples" / example).read_text("utf-8")
+    text = re.sub(r"( +)print.*", rf"\1{handler}; print(flush=True)\n\1while True: {wait}", text)
+    with (
+        ServerThread() as server,
+        subprocess.Popen(
+            [sys.executable, "-c", f"import signal, sys\n{text}"],
+            env={**clean_environment(), "TICKETING_URL": server.url},
+            stdout=subprocess.PIPE,
+        ) as program,
+    ):
+        assert program.stdout is not None
+        program.stdout.readline()
+        assert server.counters().tickets == 1
+        program.terminate()
+        program.wait(LONG)
+        assert server.counters().tickets == 0
