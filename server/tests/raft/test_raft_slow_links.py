@@ -1,4 +1,4 @@
-"""Tests the extra that a follower promises while its links are slow, in both Raft cores."""
+"""Tests promises, contested elections and late votes on slow links, in both Raft cores."""
 
 from __future__ import annotations
 
@@ -111,15 +111,15 @@ def exchange_pre_votes(node: Raft, rival: int, last_index: int = 1) -> str:
     return node.role
 
 
-def test_a_pre_candidate_withdraws_once_for_a_lower_id_if_its_links_are_slow() -> None:
-    assert exchange_pre_votes(pre_candidate(0), rival=1) == CANDIDATE
-    assert exchange_pre_votes(pre_candidate(500), rival=3) == CANDIDATE
-    assert exchange_pre_votes(pre_candidate(500), rival=1, last_index=0) == CANDIDATE
-    node = pre_candidate(500)
+@pytest.mark.parametrize(("round_trip_ms", "timeout_ms"), [(0, 400), (200, 400), (500, 800)])
+def test_a_pre_candidate_withdraws_once_for_a_lower_id(round_trip_ms: int, timeout_ms: int) -> None:
+    assert exchange_pre_votes(pre_candidate(round_trip_ms), rival=3) == CANDIDATE
+    assert exchange_pre_votes(pre_candidate(round_trip_ms), rival=1, last_index=0) == CANDIDATE
+    node = pre_candidate(round_trip_ms)
     assert exchange_pre_votes(node, rival=1) == PRE_CANDIDATE
     withdrew_ns = node.now_ns
     time_out(node)
-    assert node.now_ns - withdrew_ns >= 800 * MS
+    assert node.now_ns - withdrew_ns >= timeout_ms * MS
     assert exchange_pre_votes(node, rival=1) == CANDIDATE
 
 
@@ -131,3 +131,17 @@ def test_a_node_that_has_withdrawn_still_counts_real_votes() -> None:
     assert exchange_pre_votes(node, rival=1) == PRE_CANDIDATE
     node.step(VoteReply(3, 2, node.term, node.term, False, True), node.now_ns)
     assert node.role == LEADER
+
+
+@pytest.mark.parametrize("role", [CANDIDATE, PRE_CANDIDATE])
+def test_a_late_vote_counts_only_in_the_term_that_it_was_cast_for(role: str) -> None:
+    node = pre_candidate(0)
+    for term in (2, 3):
+        exchange_pre_votes(node, rival=3)
+        node.synced(node.take(node.now_ns).save.number, node.now_ns)
+        if term == 2 or role == PRE_CANDIDATE:
+            time_out(node)
+    node.step(VoteReply(3, 2, 2, 2, False, True), node.now_ns)
+    assert (node.role, node.term) == (role, 3)
+    node.step(VoteReply(3, 2, 3, 3, False, True), node.now_ns)
+    assert (node.role, node.term) == (LEADER, 3)

@@ -67,10 +67,10 @@ class ElectionTimer:
     def withdraw(self, now_ns: int, term: int) -> bool:
         """Restart the timer and return True, if a pre-candidate should leave a rival its turn.
 
-        On slow links, the nodes' timeouts differ by less than a message takes. Like `make_way`,
-        this happens only once in each term.
+        Between regions, the nodes' timeouts often differ by less than a message takes. Like
+        `make_way`, this happens only once in each term.
         """
-        if not self.extra_ns or term == self._withdrew_term:
+        if term == self._withdrew_term:
             return False
         self._withdrew_term = term
         self.restart(now_ns)

@@ -102,3 +102,79 @@ impl Candidate {
         (votes.len() >= node.configuration().majority()).then_some(Role::Leader)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::configuration::Configuration;
+    use crate::raft::core::{founding_entry, Raft};
+
+    struct Election {
+        raft: Raft,
+        now_ns: u64,
+    }
+
+    impl Election {
+        /// Node 2 of three, as a pre-candidate in term 1.
+        fn new() -> Self {
+            let mut raft =
+                Raft::new(2, Default::default(), Box::new(|| 0), 0, Default::default(), Default::default()).unwrap();
+            let three = Configuration { cluster_id: vec![1; 16], members: vec![(0, 1), (1, 2), (2, 3)], slots: 3 };
+            assert!(raft.found(founding_entry(&three, 1), 0));
+            let mut election = Election { raft, now_ns: 0 };
+            election.sync();
+            election.time_out();
+            election
+        }
+
+        fn sync(&mut self) {
+            while let Some(save) = self.raft.take(self.now_ns).save {
+                self.raft.synced(save.number, self.now_ns);
+            }
+        }
+
+        fn time_out(&mut self) {
+            while self.raft.take(self.now_ns).now.is_empty() {
+                self.now_ns += 10_000_000;
+                self.raft.tick(self.now_ns);
+            }
+        }
+
+        fn receive(&mut self, term: u64, body: Body) -> Role {
+            self.raft.step(&Message { sender: 1, to: 2, term, body }, self.now_ns);
+            self.sync();
+            self.raft.role()
+        }
+
+        fn pre_vote(&mut self, campaign: u64) -> Role {
+            self.receive(campaign - 1, Body::VoteReply(VoteReply { campaign, pre: true, granted: true }))
+        }
+
+        fn vote(&mut self, campaign: u64) -> Role {
+            self.receive(campaign, Body::VoteReply(VoteReply { campaign, pre: false, granted: true }))
+        }
+    }
+
+    #[test]
+    fn a_late_vote_counts_only_in_the_term_that_it_was_cast_for() {
+        let mut election = Election::new();
+        election.pre_vote(2);
+        election.time_out();
+        election.pre_vote(3);
+        assert_eq!(election.vote(2), Role::Candidate);
+        election.time_out();
+        assert_eq!(election.vote(2), Role::PreCandidate);
+        assert_eq!(election.vote(3), Role::Leader);
+    }
+
+    #[test]
+    fn a_pre_candidate_without_an_extra_withdraws_once_for_a_lower_id() {
+        let request = VoteRequest { pre: true, last_index: 1, last_term: 1, transfer: false };
+        let mut election = Election::new();
+        election.receive(2, Body::VoteRequest(request));
+        assert_eq!(election.pre_vote(2), Role::PreCandidate);
+        election.time_out();
+        election.receive(2, Body::VoteRequest(request));
+        assert_eq!(election.pre_vote(2), Role::Candidate);
+    }
+}

@@ -67,10 +67,10 @@ impl ElectionTimer {
         }
     }
 
-    /// Restart the timer and return true, if a pre-candidate should leave a rival its turn. On slow links, the nodes'
-    /// timeouts differ by less than a message takes. Like `make_way`, this happens only once in each term.
+    /// Restart the timer and return true, if a pre-candidate should leave a rival its turn. Between regions, the nodes'
+    /// timeouts often differ by less than a message takes. Like `make_way`, this happens only once in each term.
     pub fn withdraw(&mut self, now_ns: u64, term: u64) -> bool {
-        if self.extra_ns == 0 || self.withdrew_term.replace(term) == Some(term) {
+        if self.withdrew_term.replace(term) == Some(term) {
             return false;
         }
         self.restart(now_ns);
