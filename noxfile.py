@@ -139,6 +139,12 @@ def sim(session: nox.Session) -> None:
 
 
 @nox.session
+def search(session: nox.Session) -> None:
+    """Try every order of events in small Raft clusters. `-- --help` lists the options."""
+    run(session, "-m", "ticketing_sim.search", *session.posargs, folder="server/sim")
+
+
+@nox.session
 def fuzz(session: nox.Session) -> None:
     """Fuzz every parser. `-- --help` lists the options, such as `--seconds` and `--only`."""
     run(session, "-m", "ticketing_fuzz", *session.posargs, checks=True, folder="server/fuzz")

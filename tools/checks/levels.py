@@ -26,6 +26,7 @@ from tools.checks.parts import (
     released_clients,
     released_servers,
     run,
+    search,
     server_suite,
     sim,
     sweep,
@@ -120,11 +121,13 @@ def full() -> Iterator[Part]:
     yield from (part for part in tests() if part.name not in ("tests/go", "tests/java"))
     yield from _sources()
     yield sim("sim/seeds", IN_TURN)
+    yield search("search/small")
 
 
 def before_release() -> Iterator[Part]:
     """What only a release needs: `bugs`, older releases, arm64, and installing as a user does."""
     yield from bugs()
+    yield search("search/large", "--large")
     yield from _beside_releases("/older", COMMITS[:-1])
     yield pytest("programs/older", f"{PROGRAMS} -m older_releases")
     references = "python -m tools.site --api --out=build/site-with-api"
@@ -147,6 +150,7 @@ def bugs() -> Iterator[Part]:
     yield sim("sim/bugs", "--bugs")
     yield sim("sim/bugs-in-lockstep", "--bugs --lockstep", needs="cargo")
     yield sim("sim/bugs-in-rust", "--bugs --node=native", needs="cargo")
+    yield search("search/bugs", "--bugs")
     yield run("fuzz", "python -m ticketing_fuzz", imports="server/fuzz", slots=CORES)
     yield from task_parts("fuzz")
     # Running these needs cargo-fuzz, so they are only compiled.

@@ -104,6 +104,12 @@ def sim(name: str, *runs: str, needs: str = "") -> Part:
     return background(with_rust_node(part))
 
 
+def search(name: str, words: str = "") -> Part:
+    """Return a part that tries every order of events in small clusters."""
+    line = f"python -m ticketing_sim.search {words}"
+    return background(run(name, line, imports="server/sim", slots=CORES))
+
+
 def sweep(name: str, words: str = "") -> Part:
     """Return a part that fails the system calls of real nodes."""
     return with_ticketingd(

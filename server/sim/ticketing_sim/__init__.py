@@ -16,6 +16,7 @@ substitute its own.
 - `faults`, `cluster_faults`: random faults, which are repaired after a while.
 - `beliefs`, `table_checks`, `ledger`, `raft_checks`: invariant checks.
 - `world`: runs one seed with all these parts. `runs` and `__main__` run many seeds.
+- `search`: tries every order of events in small clusters, instead of random ones.
 - `bugs`: deliberately injected bugs, to check that the simulator finds them.
 - `seeding`: patches a bug into a module as it is imported. `tools.mutants` uses it too.
 - `rust_build`, `rust_seeding`: compile the Rust node, as it is or with a bug.

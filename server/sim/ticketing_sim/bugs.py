@@ -9,6 +9,8 @@ With lockstep, only the bugs of the Raft core are tried. The Rust core doesn't h
 must show as a difference between the two cores before any other check fails.
 
 With native nodes, each bug's table `rust` is used instead. It patches a copy of the Rust node.
+
+A bug with a `model` is for the search of every interleaving, and needs no `seeds`.
 """
 
 from __future__ import annotations
@@ -32,8 +34,8 @@ if TYPE_CHECKING:
 
 LIST = Path(__file__).with_name("bugs.toml")
 SEEDS_MAX = 50
-PYTHON, LOCKSTEP, NATIVE = "python", "lockstep", "native"
-"""The modes of a search."""
+PYTHON, LOCKSTEP, NATIVE, SEARCH = "python", "lockstep", "native", "search"
+"""The ways to look for a bug."""
 _TIMEOUT_S = 900
 _FOUND_EXIT = 7
 _RAFT = "ticketing_server.raft."
@@ -50,7 +52,7 @@ class Bug:
     id: str
     about: str
     seeds: int
-    """The simulator must find the bug within this many seeds."""
+    """The simulator must find the bug within this many seeds. With 0, it doesn't try."""
     first: int
     """The first seed to try. To save time, choose one of the default seeds that finds the bug."""
     patches: tuple[Patch, ...]
@@ -60,6 +62,12 @@ class Bug:
     """The same bug in the Rust node."""
     not_in_rust: str = ""
     """Why the Rust node can't have this bug."""
+    model: str = ""
+    """The model in which the search must find the bug."""
+    check: str = ""
+    """The check of the search that must fail."""
+    harmless: str = ""
+    """Why the bug breaks no guarantee. If this is set, the search must pass instead."""
 
     @property
     def is_in_node(self) -> bool:
@@ -83,13 +91,16 @@ def _read(entry: dict[str, Any]) -> Bug:
     patches = tuple(Patch(**patch) for patch in entry.get("patches", ()))
     if "find" in entry:
         patches += (Patch(entry["module"], entry["find"], entry["replace"]),)
-    head = {name: entry[name] for name in ("id", "about", "seeds")}
+    head = {"id": entry["id"], "about": entry["about"], "seeds": entry.get("seeds", 0)}
     bug = Bug(
         **head, first=entry.get("first", 0), patches=patches, breaks=entry.get("breaks", ""),
         rust=_read(head | entry["rust"]) if "rust" in entry else None,
-        not_in_rust=entry.get("not_in_rust", ""),
+        not_in_rust=entry.get("not_in_rust", ""), model=entry.get("model", ""),
+        check=entry.get("check", ""), harmless=entry.get("harmless", ""),
     )  # fmt: skip
-    if not 1 <= bug.seeds <= SEEDS_MAX or not patches:
+    if bool(bug.check) + bool(bug.harmless) != bool(bug.model):
+        raise ValueError(f"{bug.id}: `model` goes with either `check` or `harmless`")
+    if not (0 if bug.model else 1) <= bug.seeds <= SEEDS_MAX or not patches:
         raise ValueError(f"{bug.id}: {bug.seeds} seeds, {len(patches)} patches")
     return bug
 
@@ -108,7 +119,9 @@ def load_bugs(path: Path = LIST) -> list[Bug]:
 def _bugs_of(mode: str) -> list[Bug]:
     if mode == NATIVE:
         return [bug.rust for bug in load_bugs() if bug.rust is not None]
-    return [bug for bug in load_bugs() if bug.is_in_raft_core or mode == PYTHON]
+    if mode == SEARCH:
+        return [bug for bug in load_bugs() if bug.model]
+    return [bug for bug in load_bugs() if bug.seeds and (bug.is_in_raft_core or mode == PYTHON)]
 
 
 def _seed_and_run(wanted: str, mode: str = PYTHON) -> int:
@@ -131,10 +144,22 @@ def _seed_and_run(wanted: str, mode: str = PYTHON) -> int:
         except subprocess.CalledProcessError:
             print(f"stale: no build; `python -m ticketing_sim.bugs {wanted} {mode}` shows why")
             return STALE_EXIT
-        return _search(bug, mode)
+        return _search(bug) if mode == SEARCH else _simulate(bug, mode)
 
 
-def _search(bug: Bug, mode: str) -> int:
+def _search(bug: Bug) -> int:
+    from ticketing_sim.search.explore import Search
+    from ticketing_sim.search.models import MODELS
+
+    result = Search(MODELS[bug.model]).run()
+    if bug.harmless and result.has_passed:
+        print(f"harmless, as expected: in {bug.model}, {result}")
+        return _FOUND_EXIT
+    print(*result.trace, f"in {bug.model}, {result}", sep="\n")
+    return _FOUND_EXIT if result.violation.startswith(f"{bug.check}:") else 0
+
+
+def _simulate(bug: Bug, mode: str) -> int:
     from ticketing_sim.runs import play
     from ticketing_sim.variant import Variant
     from ticketing_sim.world import size_of
@@ -161,7 +186,7 @@ def _search(bug: Bug, mode: str) -> int:
 def find(bug: Bug, mode: str = PYTHON) -> tuple[bool, str]:
     """Run the simulator with a bug injected.
 
-    Return whether the simulator found the bug, along with the last line of its output.
+    Return whether the simulator found the bug, along with its output.
     """
     try:
         done = subprocess.run(
@@ -170,8 +195,8 @@ def find(bug: Bug, mode: str = PYTHON) -> tuple[bool, str]:
         )  # fmt: skip
     except subprocess.TimeoutExpired:
         return False, f"no end within {_TIMEOUT_S} s"
-    lines = (done.stdout.strip() or done.stderr.strip()).splitlines()
-    return done.returncode == _FOUND_EXIT, lines[-1] if lines else f"exit {done.returncode}"
+    output = done.stdout.strip() or done.stderr.strip() or f"exit {done.returncode}"
+    return done.returncode == _FOUND_EXIT, output
 
 
 def find_all(share: str, only: str | None, mode: str = PYTHON) -> int:
@@ -185,7 +210,10 @@ def find_all(share: str, only: str | None, mode: str = PYTHON) -> int:
     missed = 0
     with ThreadPoolExecutor(os.cpu_count() or 1) as threads:
         results = threads.map(partial(find, mode=mode), bugs)
-        for bug, (is_found, how) in zip(bugs, results, strict=True):
+        for bug, (is_found, output) in zip(bugs, results, strict=True):
+            details, _, how = output.rpartition("\n")
+            if only and details:
+                print(details)
             missed += not is_found
             print(f"{'found ' if is_found else 'MISSED'} {bug.id}: {how[:200]}", flush=True)
     print(f"{len(bugs) - missed} of {len(bugs)} bugs found")

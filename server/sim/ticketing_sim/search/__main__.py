@@ -1,0 +1,56 @@
+"""Searches every order of events in small clusters of the Python Raft core."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import sys
+import time
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+
+from ticketing_sim import bugs
+from ticketing_sim.search.explore import SECONDS_MAX, STATES_MAX, Search
+from ticketing_sim.search.models import LARGE, MODELS, SMALL
+
+_WORKERS = 2
+"""More would need more memory than a small machine has."""
+
+
+def main(arguments: list[str]) -> int:
+    """Run the searches that the command line selects, and return the exit code."""
+    parser = argparse.ArgumentParser(prog="search", description=__doc__)
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--model", action="append", choices=MODELS, help="search only this model")
+    choice.add_argument("--large", action="store_true", help="search the large models instead")
+    choice.add_argument("--bugs", action="store_true", help="find the deliberate bugs")
+    choice.add_argument("--bug", metavar="ID", help="find one deliberate bug, and show its trace")
+    parser.add_argument(
+        "--states", type=int, default=STATES_MAX, help="fail above this many (%(default)s)"
+    )
+    parser.add_argument(
+        "--seconds", type=float, default=SECONDS_MAX, help="fail above this CPU time (%(default)s)"
+    )
+    chosen = parser.parse_args(arguments)
+    if chosen.bugs or chosen.bug:
+        if (chosen.states, chosen.seconds) != (STATES_MAX, SECONDS_MAX):
+            parser.error("--states and --seconds work without --bugs and --bug")
+        return bugs.find_all("1/1", chosen.bug, bugs.SEARCH)
+    names = chosen.model or (LARGE if chosen.large else SMALL)
+    # A worker that the kernel kills for lack of memory raises an error here.
+    with ProcessPoolExecutor(_WORKERS) as workers:
+        passed = list(workers.map(partial(_search, chosen.states, chosen.seconds), names))
+    return not all(passed)
+
+
+def _search(states_max: int, seconds_max: float, name: str) -> bool:
+    gc.collect()
+    began = time.process_time()
+    result = Search(MODELS[name]).run(states_max, seconds_max)
+    verdict, seconds = "ok" if result.has_passed else "FAILED", time.process_time() - began
+    print(f"{verdict} {name}: {result} ({seconds:.0f} s)", *result.trace, sep="\n  ", flush=True)
+    return result.has_passed
+
+
+if __name__ == "__main__":
+    raise SystemExit(main(sys.argv[1:]))
