@@ -1,12 +1,18 @@
 cmake_minimum_required(VERSION 3.16)
-project(ticketing VERSION 0.5.0 DESCRIPTION "Client of Ticketing, a distributed lock server" LANGUAGES C CXX)
+project(ticketing VERSION 0.5.0 DESCRIPTION "Client of Ticketing, a distributed lock server" LANGUAGES C)
 
 option(TICKETING_OPENSSL "TLS, and hashes, by OpenSSL" ON)
 option(TICKETING_TESTS "Build the tests and the conformance adapter" OFF)
 set(TICKETING_SANITIZE "" CACHE STRING "Sanitizers to build with, such as address,undefined")
 
+string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${PROJECT_SOURCE_DIR}" is_top_level)
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
-  set(CMAKE_BUILD_TYPE RelWithDebInfo)
+  if(is_top_level)
+    set(CMAKE_BUILD_TYPE RelWithDebInfo)
+  else()
+    # If the build type differed from the parent's, the parent would install an incomplete CMake package.
+    string(APPEND CMAKE_C_FLAGS " ${CMAKE_C_FLAGS_RELWITHDEBINFO}")
+  endif()
 endif()
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_CXX_STANDARD 17)
@@ -14,6 +20,10 @@ set(CMAKE_C_VISIBILITY_PRESET hidden)
 set(CMAKE_CXX_VISIBILITY_PRESET hidden)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 include(GNUInstallDirs)
+if(NOT is_top_level)
+  # The inherited folder has the parent's own LICENSE and README.
+  set(CMAKE_INSTALL_DOCDIR ${CMAKE_INSTALL_DATAROOTDIR}/doc/ticketing)
+endif()
 include(CMakePackageConfigHelpers)
 find_package(Threads REQUIRED)
 
@@ -33,6 +43,8 @@ target_include_directories(ticketing PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SO
                                             $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 target_link_libraries(ticketing PRIVATE Threads::Threads)
 set_target_properties(ticketing PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 0)
+# Several sources have static functions of the same name.
+set_target_properties(ticketing PROPERTIES UNITY_BUILD OFF)
 if(TICKETING_OPENSSL)
   find_package(OpenSSL 1.1.1 REQUIRED)
   target_compile_definitions(ticketing PRIVATE TICKETING_WITH_OPENSSL)
@@ -52,10 +64,17 @@ write_basic_package_version_file(ticketingConfigVersion.cmake COMPATIBILITY Same
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/ticketingConfig.cmake
               ${CMAKE_CURRENT_BINARY_DIR}/ticketingConfigVersion.cmake
         DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/ticketing)
+foreach(folder INCLUDEDIR LIBDIR)
+  set(pc_${folder} "${CMAKE_INSTALL_${folder}}")
+  if(NOT IS_ABSOLUTE "${pc_${folder}}")
+    string(PREPEND pc_${folder} "\${prefix}/")
+  endif()
+endforeach()
 configure_file(cmake/ticketing.pc.in ticketing.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/ticketing.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 
 if(TICKETING_TESTS)
+  enable_language(CXX)
   enable_testing()
   add_subdirectory(adapter)
   add_subdirectory(tests)

@@ -1,0 +1,8 @@
+# Builds and installs the library as other people do. check.sh has the cases.
+cmake_minimum_required(VERSION 3.16)
+project(guest LANGUAGES NONE)
+
+enable_testing()
+foreach(case without_cxx parent_documents parent_package parent_unity packager)
+  add_test(NAME ${case} COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/check.sh ${case})
+endforeach()

@@ -1,0 +1,62 @@
+#!/bin/sh
+# Builds and installs the library in a temporary folder. Usage: check.sh CASE
+set -eux
+here=$(cd "$(dirname "$0")" && pwd)
+library=$here/../..
+work=$(mktemp -d)
+trap 'rm -r "$work"' EXIT
+cd "$work"
+
+# Usage: install_from SOURCE OPTION...
+install_from() {
+    cmake -B build -DCMAKE_INSTALL_PREFIX="$work/prefix" -DCMAKE_INSTALL_LIBDIR=lib -S "$@"
+    cmake --build build --target install
+}
+
+# Links a program to the installed library, with CMake and with pkg-config.
+use_installed() {
+    cmake -S "$here/consumer" -B consumer -DCMAKE_PREFIX_PATH="$work/prefix"
+    cmake --build consumer
+    flags=$(PKG_CONFIG_PATH=$work/prefix/lib/pkgconfig pkg-config --cflags --libs --static ticketing)
+    cc "$library/examples/quickstart.c" $flags
+}
+
+without_cxx() {
+    export CXX="$work/no-such-compiler"
+    cmake -S "$here/parent" -B parent
+    install_from "$library" -DCMAKE_BUILD_TYPE=None
+    test -f prefix/include/ticketing.hpp
+    use_installed
+}
+
+parent_documents() {
+    install_from "$here/parent" -DCMAKE_BUILD_TYPE=None
+    cmp build/LICENSE prefix/share/doc/application/LICENSE
+    cmp build/README.md prefix/share/doc/application/README.md
+    test ! -e prefix/share/doc/application/CHANGELOG.md
+    cmp "$library/LICENSE" prefix/share/doc/ticketing/LICENSE
+}
+
+# The parent has no build type.
+parent_package() {
+    install_from "$here/parent" -DCMAKE_EXPORT_COMPILE_COMMANDS=ON
+    grep -q -e '-O2 .*/src/client\.c' build/compile_commands.json
+    use_installed
+}
+
+parent_unity() {
+    install_from "$here/parent" -DCMAKE_BUILD_TYPE=None -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=0
+}
+
+# A packager chooses the flags, may give absolute folders, and installs into a staging folder.
+packager() {
+    export DESTDIR="$work/staged" CFLAGS="-O2 -D_FORTIFY_SOURCE=2 -Wformat -Werror=format-security"
+    install_from "$library" -DCMAKE_BUILD_TYPE=None -DBUILD_SHARED_LIBS=ON -DCMAKE_INSTALL_LIBDIR="$work/prefix/lib" \
+        -DCMAKE_INSTALL_INCLUDEDIR="$work/headers" -DCMAKE_INSTALL_DOCDIR=share/doc/libticketing0
+    test ! -e prefix
+    mv "$DESTDIR$work"/* .
+    test -f prefix/share/doc/libticketing0/LICENSE
+    use_installed
+}
+
+"$1"
