@@ -1,10 +1,11 @@
-// Tests host names and TLS.
+// Tests host names, socket options and TLS.
 #include "server.hpp"
 
 #include <arpa/inet.h>
 #include <atomic>
 #include <cstring>
 #include <netdb.h>
+#include <sys/syscall.h>
 #include <thread>
 #include <unistd.h>
 
@@ -32,6 +33,26 @@ extern "C" void freeaddrinfo(addrinfo *first) noexcept
         delete reinterpret_cast<sockaddr_in *>(first->ai_addr);
         delete std::exchange(first, first->ai_next);
     }
+}
+
+static bool refuses_options;
+static int options_refused;
+
+extern "C" int setsockopt(int fd, int level, int name, const void *value, socklen_t size) noexcept
+{
+    if (!refuses_options)
+        return static_cast<int>(syscall(SYS_setsockopt, fd, level, name, value, size));
+    options_refused++;
+    errno = ENOPROTOOPT;
+    return -1;
+}
+
+TEST(refused_socket_options_are_ignored)
+{
+    refuses_options = true;
+    Client(shared().url(), shared().patient()).ping();
+    refuses_options = false;
+    CHECK(options_refused > 0);
 }
 
 static std::string named_url() { return "ticketing://nodes.test:" + shared().port(); }
@@ -139,6 +160,44 @@ TEST(mutual_tls)
     stranger.tls_ca = tls().options().tls_ca;
     CHECK(status_of([&] { Client refused(url, stranger); }) == TICKETING_CONNECTION);
     CHECK(says(error_of([&] { Client distrustful(url); }), "not trusted"));
+}
+
+// Stops connecting once the first attempt has failed, and returns the warnings.
+static std::string abandon_second_attempt(const char *url, bool cancels)
+{
+    std::string warnings;
+    ticketing_options options = TICKETING_OPTIONS;
+    options.connect_for_ms = TICKETING_FOREVER;
+    options.data = &warnings;
+    options.on_log = [](void *data, ticketing_log_level level, const char *line) {
+        if (level == TICKETING_LOG_WARNING)
+            *static_cast<std::string *>(data) += line;
+    };
+    int lookups = 0;
+    addresses = {};
+    while_resolving = [&] {
+        if (++lookups > 1)
+            addresses = {"127.0.0.1"};
+    };
+    ticketing_client *client;
+    ticketing_call *call;
+    CHECK(ticketing_begin_connect(url, &options, &client, &call, nullptr) == TICKETING_OK);
+    eventually("the second attempt begins", [&] { return ticketing_process(client), lookups > 1; });
+    if (!cancels)
+        ticketing_close(client);
+    ticketing_call_free(call);
+    ticketing_client_free(client);
+    while_resolving = nullptr;
+    return warnings;
+}
+
+// The second attempt goes to the TLS port, which never greets a client that doesn't speak TLS.
+TEST(an_abandoned_connect_logs_its_failure)
+{
+    std::string port = tls().server->port(), first = "ticketing://first.test:" + port;
+    for (const std::string &url : {first, first + ",second.test:" + port})
+        for (bool cancels : {true, false})
+            CHECK(abandon_second_attempt(url.c_str(), cancels).find("does not resolve") != std::string::npos);
 }
 
 TEST(a_host_name_may_have_an_underscore)

@@ -268,6 +268,7 @@ ticketing_error tk_wait_timeout(const struct tk_request *request);
 void tk_refused(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
 void tk_settle_unanswered(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
 void tk_opening_failed(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
+void tk_abandon_opening(struct tk_core *core, const ticketing_error *error);
 void tk_tick_close(struct tk_core *core, int64_t now_ns);
 void tk_finish_close(struct tk_core *core, int64_t now_ns);
 void tk_finish_close_if_answered(struct tk_core *core, int64_t now_ns);

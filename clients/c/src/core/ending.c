@@ -15,14 +15,12 @@ void tk_core_cancel(struct tk_core *core, struct tk_call *call, int64_t now_ns)
         return;
     if (call->request) {
         tk_give_up(core, call->request, &error, now_ns);
-        return;
-    }
-    bool is_opening = core->opening == call;
-    if (is_opening)
-        core->opening = NULL;
-    tk_call_end(core, call, NULL, &error);
-    if (is_opening)
+    } else if (call == core->opening) {
+        tk_abandon_opening(core, &error);
         tk_end(core, "opening the client was cancelled", TICKETING_LOST_CLOSED, now_ns);
+    } else {
+        tk_call_end(core, call, NULL, &error);
+    }
 }
 
 static void send_cancel(struct tk_core *core, uint64_t acquire_id, uint32_t lease_ms, struct tk_keys *keys,
@@ -251,8 +249,8 @@ void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns)
     snprintf(core->closed_because, sizeof core->closed_because, "the client is closed");
     core->is_closing = true;
     ticketing_error error = tk_error(TICKETING_CLOSED, "%s", core->closed_because);
-    tk_call_end(core, core->opening, NULL, &error);
-    core->opening = NULL;
+    if (core->opening)
+        tk_abandon_opening(core, &error);
     write_off(core, now_ns);
     core->close_timer = tk_close_timer_begin(now_ns);
     tk_tick_close(core, now_ns);

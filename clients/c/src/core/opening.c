@@ -19,9 +19,26 @@ void tk_opening_failed(struct tk_core *core, const ticketing_error *error, int64
 {
     const struct tk_alarm *next_round = &core->link.alarm;
     bool is_late = next_round->place != 0 && next_round->due_ns > core->opening_until_ns;
+    core->round_has_failed = true;
+    core->round_failure = *error;
     if (error->status != TICKETING_AUTH && !is_late)
         return;
     tk_call_end(core, core->opening, NULL, error);
     core->opening = NULL;
     tk_end(core, "the client could not be opened", TICKETING_LOST_CLOSED, now_ns);
+}
+
+/*
+ * Ends the initial connection early. Logs why the attempts have failed, because `error` says only
+ * that the program cancelled the call or closed the client.
+ */
+void tk_abandon_opening(struct tk_core *core, const ticketing_error *error)
+{
+    const struct tk_rounds *rounds = &core->link.rounds;
+    if (core->round_has_failed || rounds->failures[0]) {
+        ticketing_error failure = core->round_has_failed ? core->round_failure : tk_rounds_result(rounds);
+        tk_log(core, TICKETING_LOG_WARNING, "connecting was cancelled: %s", failure.text);
+    }
+    tk_call_end(core, core->opening, NULL, error);
+    core->opening = NULL;
 }
