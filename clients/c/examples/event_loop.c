@@ -1,10 +1,10 @@
 /* Runs five jobs from an event loop, at most two at a time. */
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <ticketing.h>
 
 static int jobs_left = 5;
+static int exit_code = 0;
 
 static void finish(ticketing_call *call)
 {
@@ -12,12 +12,13 @@ static void finish(ticketing_call *call)
     ticketing_error error;
     if (ticketing_call_wait(call, 0, &ticket, &error)) {
         fprintf(stderr, "%s\n", error.text);
-        exit(1);
+        exit_code = 1; /* exit() would leave the other jobs' tickets held. */
+    } else {
+        printf("I hold %s with token %llu\n", ticketing_ticket_key(ticket),
+               (unsigned long long)ticketing_ticket_token(ticket));
+        ticketing_ticket_free(ticket); /* This releases it. */
     }
     ticketing_call_free(call);
-    printf("I hold %s with token %llu\n", ticketing_ticket_key(ticket),
-           (unsigned long long)ticketing_ticket_token(ticket));
-    ticketing_ticket_free(ticket); /* This releases it. */
     jobs_left--;
 }
 
@@ -51,5 +52,5 @@ int main(void)
             finish(call); /* ticketing_call_wait(call, 0, &ticket, &error), then ticketing_call_free(call) */
     }
     ticketing_client_free(client);
-    return 0;
+    return exit_code;
 }

@@ -272,7 +272,8 @@ TICKETING_API ticketing_status ticketing_begin_close(ticketing_client *client, t
 /**
  * Waits for a call to complete and returns its status, or TICKETING_PENDING if the timeout expires
  * first. A timeout of 0 polls without blocking, and -1 waits indefinitely. If the call produced a
- * ticket and `ticket` is not NULL, the ticket is stored in `*ticket`.
+ * ticket and `ticket` is not NULL, the ticket is stored in `*ticket`. A timeout doesn't cancel the
+ * call, so an acquire can still be granted until you cancel or free it.
  */
 TICKETING_API ticketing_status ticketing_call_wait(ticketing_call *call, int64_t timeout_ms, ticketing_ticket **ticket,
                                                    ticketing_error *error);

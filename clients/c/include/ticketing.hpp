@@ -193,7 +193,12 @@ class Client
         return Ticket(ticket);
     }
 
-    /** Acquires a key without waiting. Returns std::nullopt if the key is already held. */
+    /**
+     * Acquires a key without waiting. Returns std::nullopt if the key is already held.
+     *
+     * Keep the result in a variable, as in `if (auto ticket = client.try_acquire(key))`. A temporary
+     * ticket is released before the block runs.
+     */
     std::optional<Ticket> try_acquire(std::string_view key, const AcquireOptions &options = {})
     {
         return without_waiting(options, [&](const AcquireOptions &tried) { return acquire(key, tried); });

@@ -12,15 +12,21 @@ add_executable(event_loop ../examples/event_loop.c)
 target_link_libraries(event_loop PRIVATE ticketing)
 target_compile_options(event_loop PRIVATE -Wall -Wextra)
 
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md)
+file(READ ../README.md readme)
+string(REGEX MATCH "```cpp\n([^`]*try_acquire[^`]*)```" block "${readme}")
+file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
+
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
-                           sharing_test.cpp turns_test.cpp)
+                           sharing_test.cpp turns_test.cpp examples_test.cpp)
+target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
 add_dependencies(server_test event_loop)
 target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>")
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
-foreach(group server_test host_test cancel_test network_test settings_test sharing_test)
+foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
 endforeach()
 add_test(NAME slow COMMAND server_test slow)

@@ -94,12 +94,3 @@ TEST(a_canceller_ends_the_wait_for_a_semaphore)
     writer.release();
     shared().expect_empty();
 }
-
-// The README's event loop is a part of this example.
-TEST(the_event_loop_example_runs)
-{
-    Folder folder;
-    folder.run("TICKETING_URL='" + shared().url() + "' '" EVENT_LOOP "' > output");
-    folder.run("test $(sort -u output | grep -c '^I hold converter with token [1-9]') = 5");
-    shared().expect_empty();
-}
