@@ -236,8 +236,7 @@ impl Core {
         let closed = Error::new(Kind::Closed, "the client is closed");
         self.closed = Some(closed.clone());
         self.is_closing = true;
-        let opening = self.opening.take();
-        self.settle_call(opening, Err(closed));
+        self.cancel_open(closed);
         self.write_off(now_ns);
         self.limit_close(now_ns);
         self.hurry(now_ns);

@@ -17,6 +17,16 @@ impl Core {
         self.link().start_link(now_ns);
     }
 
+    /// Ends a pending `open`. Its caller has stopped waiting, so only the log can say what failed.
+    pub(super) fn cancel_open(&mut self, closed: Error) {
+        let Some(opening) = self.opening.take() else { return };
+        let rounds = &self.link.rounds;
+        if let Some(error) = self.round_failure.clone().or_else(|| rounds.has_failures().then(|| rounds.result())) {
+            self.log(Level::WARN, format!("connecting was cancelled: {error}"));
+        }
+        self.settle_call(Some(opening), Err(closed));
+    }
+
     /// Resends unanswered requests, then checks that the client's tickets are still held.
     pub(super) fn link_is_ready(&mut self, now_ns: i64) {
         let address = self.link.address();
@@ -59,6 +69,7 @@ impl Core {
         }
         if self.opening.is_some() {
             if error.kind() != Kind::Auth && !self.link.next_round_is_late(self.opening_until_ns) {
+                self.round_failure = Some(error.clone());
                 return true;
             }
             let opening = self.opening.take();

@@ -178,6 +178,10 @@ impl Rounds {
         self.failures.extend(self.current.clone().map(|attempt| (attempt, error)));
     }
 
+    pub(crate) fn has_failures(&self) -> bool {
+        !self.failures.is_empty()
+    }
+
     /// Makes the current attempt the next one too.
     pub(crate) fn repeat(&mut self) {
         if let Some(attempt) = self.current.clone() {

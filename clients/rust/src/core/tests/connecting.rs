@@ -15,6 +15,20 @@ fn a_round_goes_over_the_endpoints_and_names_each_error() {
 }
 
 #[test]
+fn a_cancelled_open_logs_the_failures_so_far() {
+    for (failures, expected) in [(0, None), (1, Some("a:5225: cut")), (2, Some("a:5225: cut; b:5225: cut"))] {
+        let mut rig = Rig::new(vec![host("a"), host("b")]);
+        rig.core.opening_until_ns += 60 * NS_PER_S;
+        (0..failures).for_each(|_| rig.lose_connection());
+        rig.pass(100);
+        assert_eq!((rig.connects.len(), rig.logs.len()), (failures + 1, 0));
+        rig.enter(|core, now| core.close(None, now));
+        let expected = expected.map(|text| format!("connecting was cancelled: no server could be reached: {text}"));
+        assert_eq!(rig.logs, expected.as_slice());
+    }
+}
+
+#[test]
 fn a_follower_sends_the_client_to_its_leader() {
     let mut rig = Rig::new(vec![host("a"), host("b")]);
     rig.welcome(2, b"c:7");
