@@ -20,8 +20,11 @@ use std::time::Duration;
 /// Clones share the same client. You can use it from any task or thread and await its calls on any
 /// executor, as long as the runtime it was created on is still running. Losing the connection is
 /// not an error: pending acquires, releases and tickets carry over to the next connection, and
-/// waiters keep their places in the queue. Once all clones and tickets have been dropped, the
-/// client closes in the background.
+/// waiters keep their places in the queue. Once all clones, tickets and handles have been
+/// dropped, the client closes in the background.
+///
+/// A current-thread runtime runs only inside `Runtime::block_on`, so nothing is renewed or released
+/// between such calls. In synchronous code, use [`blocking::Client`](crate::blocking::Client).
 ///
 /// A call starts when its future is first polled. To cancel the call, drop the future. You can do
 /// so at any point without leaving a waiter or a ticket behind.
@@ -80,6 +83,20 @@ impl Client {
     /// Acquires a key if it is free, and resolves to `None` if it is held. Fails with `Connection`
     /// if the server does not reply in time. In other respects, this method behaves like
     /// [`acquire`](Self::acquire).
+    ///
+    /// Bind the ticket to a name. A test with `is_some()` or `is_ok()` releases it before the block
+    /// runs, and `is_ok()` is true for a held key too.
+    ///
+    /// ```
+    /// # async fn example(client: ticketing::Client) -> ticketing::Result<()> {
+    /// if let Some(ticket) = client.try_acquire("report").await? {
+    ///     println!("token {}", ticket.token());
+    /// #   assert_eq!(client.inspect("report").await?.holder_count, 1);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// # tokio::runtime::Runtime::new().unwrap().block_on(example(ticketing::FakeClient::new().client())).unwrap();
+    /// ```
     pub fn try_acquire(&self, key: impl Into<Vec<u8>>) -> TryAcquire {
         let mut acquire = self.acquire(key);
         acquire.options.wait_ms = Some(WAIT_MS_TRY);

@@ -33,13 +33,22 @@ pub struct Ticket {
 /// A handle to a ticket, for use in other tasks. It supports the same operations as the ticket, but
 /// dropping it does not release the ticket.
 ///
-/// ```no_run
+/// A handle keeps its client connected, and [`lost`](Self::lost) never completes for a released
+/// ticket. End a task that waits for it together with the ticket:
+///
+/// ```
 /// # async fn example(client: ticketing::Client) -> ticketing::Result<()> {
 /// let ticket = client.acquire("report").await?;
 /// let handle = ticket.handle();
-/// tokio::spawn(async move { println!("{}", handle.lost().await) });
+/// let mut watcher = tokio::task::JoinSet::new(); // Dropping it aborts its task.
+/// watcher.spawn(async move { println!("{}", handle.lost().await) });
 /// ticket.release().await
 /// # }
+/// # let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+/// # let fake = ticketing::FakeClient::new();
+/// # runtime.block_on(example(fake.client())).unwrap();
+/// # runtime.block_on(tokio::task::yield_now());
+/// # assert_eq!(runtime.metrics().num_alive_tasks(), 0);
 /// ```
 #[derive(Clone)]
 pub struct TicketRef {
@@ -187,7 +196,7 @@ impl TicketRef {
     /// Returns a future that resolves to a [`Kind::Lost`] error when the ticket is lost. Closing
     /// the client counts as a loss, but releasing the ticket or handing it over does not. The
     /// future does not borrow the ticket, so it can outlive the ticket and be moved to another
-    /// task.
+    /// task. After a release or a hand-over it never completes, so abort that task.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn lost(&self) -> Lost {
         self.enter(|inner, now_ns| inner.core.lose_if_over(self.shared.grant.ticket, now_ns));

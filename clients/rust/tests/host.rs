@@ -143,3 +143,15 @@ async fn a_ticket_that_was_moved_into_blocking_work_outlives_its_caller() {
     go_on.send(()).unwrap();
     client.acquire("report").wait_timeout(patience()).await.unwrap().release().await.unwrap();
 }
+
+/// The README's warning about a current-thread runtime that is kept between calls.
+#[test]
+fn an_idle_runtime_sends_a_release_in_its_next_block_on() {
+    let server = Server::start();
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let client = runtime.block_on(Client::connect(&server.url)).unwrap();
+    drop(runtime.block_on(async { client.acquire("k").lease(HOUR).await }).unwrap());
+    assert_eq!(server.counts(), (1.0, 0.0));
+    runtime.block_on(client.ping()).unwrap();
+    server.expect_empty();
+}
