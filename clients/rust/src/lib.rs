@@ -17,7 +17,7 @@ mod pump;
 mod secret_file;
 mod testing;
 mod ticket;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod tls;
 mod transport;
 #[doc(hidden)]
@@ -31,7 +31,7 @@ pub use holders::{Holder, Inspection};
 pub use options::Builder;
 pub use testing::{fake_ticket, FakeClient};
 pub use ticket::{Lost, Ticket, TicketRef};
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub use tls::Tls;
 
 /// The version of this crate.

@@ -11,7 +11,7 @@ use crate::driver::Driver;
 use crate::errors::{Error, Kind, Result};
 use crate::events::{Event, EventQueue, Hook};
 use crate::secret_file::{self, SecretFile};
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 use crate::tls::{Connector, Tls};
 use crate::transport::Transport;
 use crate::wire::constants_gen::{CLIENT_REPLY_TIMEOUT_MS, FINGERPRINT_BYTES, WAIT_MS_FOREVER};
@@ -48,7 +48,7 @@ pub struct Builder {
     on_event: Option<Hook<Event>>,
     client_id: Option<u64>,
     seed: Option<[u8; 16]>,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     tls: Option<Tls>,
     error: Option<Error>,
 }
@@ -69,7 +69,7 @@ impl Default for Builder {
             on_event: None,
             client_id: None,
             seed: None,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: None,
             error: None,
         }
@@ -150,6 +150,9 @@ impl Builder {
 
     /// Sets how long to keep retrying the initial connection. By default, each endpoint is tried
     /// once. `Duration::MAX` means the longest time, about 49 days.
+    ///
+    /// Prefer this option to a timeout around `connect`. If such a timeout ends first, only a warning
+    /// in the log says why the attempts failed.
     pub fn connect_for(mut self, duration: Duration) -> Self {
         self.connect_for = duration;
         self
@@ -183,7 +186,7 @@ impl Builder {
 
     /// Configures TLS for a `ticketings://` URL. By default, the client trusts the system's
     /// certificate authorities.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
@@ -268,7 +271,7 @@ impl Builder {
             .map_err(|error| Error::new(Kind::Connection, "the system can't provide random numbers").because(error))?;
         let transport = Transport {
             secret_file: secret_file.map(Mutex::new),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: Connector::new(target.tls, self.tls)?,
         };
         if target.tls && !transport.speaks_tls() {

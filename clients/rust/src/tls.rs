@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{self, CertificateError, ClientConfig, RootCertStore};
@@ -144,9 +144,25 @@ fn authorities(file: &File) -> Result<Arc<RootCertStore>> {
     Ok(Arc::new(roots))
 }
 
+#[cfg(feature = "tls")]
+fn provider() -> Result<Arc<CryptoProvider>> {
+    Ok(Arc::new(rustls::crypto::ring::default_provider()))
+}
+
+/// Returns the provider that the program has installed, or else the one that its features select.
+#[cfg(not(feature = "tls"))]
+fn provider() -> Result<Arc<CryptoProvider>> {
+    // Only the builders of rustls look at its features, and they panic if they can't choose.
+    std::panic::catch_unwind(|| ClientConfig::builder().crypto_provider().clone()).map_err(|_| {
+        Error::invalid(
+            "rustls has no usable crypto provider: call CryptoProvider::install_default, or enable the feature `tls`",
+        )
+    })
+}
+
 /// `own` is empty, or has the certificate's file and the key's, or one file that contains both.
 fn make_config(roots: Arc<RootCertStore>, own: &[File]) -> Result<Arc<ClientConfig>> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(provider()?)
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::invalid(format!("TLS can't be set up: {error}")).because(error))?
         .with_root_certificates(roots);

@@ -28,15 +28,15 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 #[derive(Default)]
 pub(crate) struct Transport {
     pub(crate) secret_file: Option<Mutex<SecretFile>>,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub(crate) tls: Option<crate::tls::Connector>,
 }
 
 impl Transport {
     pub(crate) fn speaks_tls(&self) -> bool {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         return self.tls.is_some();
-        #[cfg(not(feature = "tls"))]
+        #[cfg(not(feature = "tls-no-provider"))]
         return false;
     }
 
@@ -49,7 +49,7 @@ impl Transport {
 
     /// Makes an attempt for which `name_to_resolve` returns `None`. On failure, returns an error
     /// with a human-readable message.
-    #[cfg_attr(not(feature = "tls"), allow(unused_variables))]
+    #[cfg_attr(not(feature = "tls-no-provider"), allow(unused_variables))]
     pub(crate) async fn open(&self, to: &Attempt, warn: impl Fn(String)) -> Result<Box<dyn Stream>> {
         let (host, port) = match &to.endpoint {
             Endpoint::Tcp { host, port } => (host.as_str(), *port),
@@ -59,8 +59,8 @@ impl Transport {
             Some(address) => TcpStream::connect(address).await,
             None => TcpStream::connect((host, port)).await,
         };
-        let stream = stream.and_then(prepare).map_err(broken)?;
-        #[cfg(feature = "tls")]
+        let stream = stream.inspect(set_options).map_err(broken)?;
+        #[cfg(feature = "tls-no-provider")]
         if let Some(connector) = &self.tls {
             return connector.handshake(host, stream, warn).await;
         }
@@ -106,11 +106,11 @@ pub(crate) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>> {
     }
 }
 
-fn prepare(stream: TcpStream) -> io::Result<TcpStream> {
-    stream.set_nodelay(true)?;
+/// Some sandboxes and emulators refuse these options, and the connection works without them.
+fn set_options(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
     #[cfg(target_os = "linux")]
-    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(USER_TIMEOUT))?;
-    Ok(stream)
+    let _ = socket2::SockRef::from(stream).set_tcp_user_timeout(Some(USER_TIMEOUT));
 }
 
 /// Wraps the I/O error from a failed or closed connection.

@@ -28,7 +28,8 @@ fn variables_fill_in_the_options() {
     assert_eq!(outcome(Client::builder().secret("0123456789abcdef")), "accepted");
     remove_var("TICKETING_SECRET");
     remove_var("TICKETING_CA_FILE");
-    let tls: &[&str] = if cfg!(feature = "tls") { &["TICKETING_CA_FILE", "TICKETING_CLIENT_CERT_FILE"] } else { &[] };
+    let tls: &[&str] =
+        if cfg!(feature = "tls-no-provider") { &["TICKETING_CA_FILE", "TICKETING_CLIENT_CERT_FILE"] } else { &[] };
     for name in ["TICKETING_SECRET_FILE"].iter().chain(tls) {
         set_var(name, &missing);
         let error = Client::builder().url("ticketings://127.0.0.1:1").connect_blocking().unwrap_err();

@@ -1,6 +1,6 @@
 //! Tests TLS connections that use a private certificate authority, with and without client
-//! certificates. Requires the `tls` feature and openssl.
-#![cfg(feature = "tls")]
+//! certificates. Requires openssl, and the feature `tls`, or `tls-no-provider` and `rustls/ring`.
+#![cfg(feature = "tls-no-provider")]
 
 #[path = "../adapter/src/log.rs"]
 mod log;
@@ -146,5 +146,31 @@ async fn the_last_good_key_is_used_if_its_file_is_gone_or_useless() {
         client.ping().await.expect("an answer");
         let warning = logged.recv_timeout(patience()).expect("a warning");
         assert!(warning.contains(&own_key), "{warning}");
+    }
+}
+
+/// A caller's own timeout drops the future, so only the log can say what was wrong.
+#[tokio::test]
+async fn a_cancelled_connect_logs_the_untrusted_certificate() {
+    let (ours, another) = (Authority::new(), Authority::new());
+    let (cert, key) = ours.sign("server");
+    let server = Server::with(&["--listen", "127.0.0.1:0", "--tls-cert", &cert, "--tls-key", &key], &[]);
+    let (tell, logged) = mpsc::channel();
+    let _logging = tracing::subscriber::set_default(log::Lines(move |line| drop(tell.send(line))));
+    let began = std::time::Instant::now();
+    // On a slow machine, an attempt can time out before the certificate arrives.
+    loop {
+        let second = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let builder = Client::builder().url(format!("{},{}", server.url, second.local_addr().unwrap()));
+        let builder = builder.tls(Tls::new().ca_file(another.cert())).connect_for(patience());
+        tokio::select! {
+            ended = builder.connect() => panic!("{ended:?}"),
+            _ = second.accept() => {}
+        }
+        let warning = logged.try_recv().expect("a warning");
+        if warning.contains("not trusted") {
+            break;
+        }
+        assert!(began.elapsed() < patience(), "{warning}");
     }
 }
