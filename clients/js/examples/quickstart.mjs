@@ -1,7 +1,10 @@
 import { connect } from "ticketing-client";
 
 const client = await connect();
-await client.withTicket("orders/42", async (ticket) => {
-  console.log(`I hold ${ticket.key} with token ${ticket.token}`);
-});
-await client.close();
+try {
+  await client.withTicket("orders/42", async (ticket) => {
+    console.log(`I hold ${ticket.key} with token ${ticket.token}`);
+  });
+} finally {
+  await client.close();
+}

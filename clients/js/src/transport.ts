@@ -37,7 +37,8 @@ export function openSocket(
   };
   if (net.isIP(name) === 0) options.servername = name; // SNI doesn't allow IP addresses.
   const socket = tls.connect(options);
-  socket.setNoDelay(true);
+  // Before the connection exists, a kernel that refuses the option would fail it.
+  socket.once("connect", () => socket.setNoDelay(true));
   // The server speaks first. msw emits "secureConnect" before there is a certificate to check.
   socket.once("data", () => {
     // Bun completes some handshakes without calling checkServerIdentity.

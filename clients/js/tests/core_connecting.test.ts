@@ -73,6 +73,14 @@ test("REQ-CONNECT-FOR: rounds are repeated for that long", () => {
   assert.ok(rig.connects.length >= 5);
 });
 
+test("a caller that gives up before connectForMs ends is told why connecting failed", () => {
+  const rig = new Rig({ connectForMs: 60_000 }).open();
+  rig.lose("the server's certificate is not trusted");
+  assert.deepEqual(rig.warnings(), []);
+  rig.close();
+  assert.match(rig.warnings().join(), /gave up connecting: .*not trusted/);
+});
+
 test("REQ-CONNECT-TIMEOUT REQ-HOSTILE-SLOW: connect, greeting and handshake are bounded", () => {
   for (const [settings, boundMs] of [
     [{}, 3000],

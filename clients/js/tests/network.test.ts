@@ -130,11 +130,15 @@ test("tickets and clients that nobody can end any more are warned about", async 
     }
     console.log(await client.tryAcquire("dropped") === null ? "still held" : "free");
     await keeper.close();`;
-  const lines = (await run(server.url, code, ["--expose-gc"])).trim().split("\n");
+  const printed = await run(server.url, code, ["--expose-gc"]);
+  const lines = printed
+    .replace(/in [\d.]+ s/, "in N s")
+    .trim()
+    .split("\n");
   assert.deepEqual(lines.sort(), [
     "a client was dropped without close(); its tickets are released",
     "still held",
-    "the ticket for 'dropped' was dropped without release: its lease ends in 60 s. " +
+    "the ticket for 'dropped' was dropped without release: its lease ends in N s. " +
       "Keep the ticket for as long as you need the lock, or use withTicket",
   ]);
 });

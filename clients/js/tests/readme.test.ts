@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { runInNewContext } from "node:vm";
 import * as api from "../src/index.js";
 import { Server } from "./server.js";
 
@@ -30,6 +31,40 @@ test("the first example runs as printed", async () => {
     const { stdout } = await promisify(execFile)(process.execPath, [file], { env });
     assert.match(stdout, /^I hold orders\/42 with token [0-9]+\n$/);
   }
+});
+
+test("the README's programs release their keys if a signal aborts their work", async () => {
+  await using server = await Server.start();
+  const env = { ...process.env, TICKETING_URL: server.url };
+  const programs = [...README.matchAll(/```js\n(import .*?)```/gs)];
+  assert.equal(programs.length, 2);
+  for (const [, program] of programs) {
+    const code = `const stop = new AbortController();\n${program}`
+      .replace("ticketing-client", `${new URL("build/src/index.js", ROOT)}`)
+      .replace(/(\{ limit: 3 \}, )?async/, "{ signal: stop.signal }, async")
+      // With another call under way, the release is not written at once.
+      .replace(
+        /console\.log.*/,
+        "client.ping().catch(() => {}); stop.abort(); stop.signal.throwIfAborted();",
+      );
+    const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", code], {
+      env,
+    });
+    await assert.rejects(running, /AbortError/);
+    assert.equal((await server.status()).tickets, 0);
+  }
+});
+
+test("the README's replacer writes an event as JSON", () => {
+  const code = /```js\n(JSON.stringify.*?)```/s.exec(README)?.[1];
+  const event: api.TicketingEvent = {
+    kind: "granted",
+    keys: ["k"],
+    token: 2n ** 63n + 1n,
+    waitedMs: 1,
+  };
+  const written = runInNewContext(code ?? assert.fail("no example"), { event });
+  assert.deepEqual(JSON.parse(written), { ...event, token: "9223372036854775809" });
 });
 
 test("every error and option is in the README", () => {

@@ -1,12 +1,13 @@
 /** Tests TLS against real servers. */
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn, spawnSync } from "node:child_process";
 import { copyFileSync, rmSync, writeFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
 import {
   type ClientOptions,
   ConnectionFailedError,
@@ -149,4 +150,17 @@ test("REQ-TLS-VERIFY: a tool such as msw may announce the handshake before it ha
   await takeOne({ url: server.url, tls: { caFile } });
   await assert.rejects(connect(server.url), /not trusted/);
   await assert.rejects(connect({ url: other.url, tls: { caFile } }), /not trusted/);
+});
+
+test("a kernel that refuses socket options fails no connection, with or without TLS", async (t) => {
+  const refusing = ["-qq", "--trace=setsockopt", "--inject=setsockopt:error=ENOPROTOOPT"];
+  if (spawnSync("strace", [...refusing, "true"]).status !== 0) return t.skip("strace can't run");
+  const code = `import { connect } from "${new URL("../src/index.js", import.meta.url)}";
+    await (await connect()).close();`;
+  const program = [...refusing, process.execPath, "--input-type=module", "-e", code];
+  for (const { url } of [plain, server]) {
+    const env = { ...process.env, TICKETING_URL: url, TICKETING_CA_FILE: caFile };
+    const { stderr } = await promisify(execFile)("strace", program, { env });
+    assert.match(stderr, /TCP_NODELAY.*INJECTED/);
+  }
 });

@@ -157,7 +157,7 @@ export class ClientCore {
    * progress, the call waits for it to finish.
    */
   close(waiter: Waiter | undefined, nowMs: number): void {
-    this.#opening.settle(new ClosedError("the client is closed"));
+    this.#opening.giveUp(new ClosedError("the client is closed"));
     this.#ending.close(waiter, nowMs);
   }
 

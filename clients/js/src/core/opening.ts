@@ -31,6 +31,15 @@ export class Opening {
     return error instanceof AuthError || this.link.nextRoundIsLate(this.#untilMs);
   }
 
+  /** Ends the call early. Logs the last failure, because an aborted call reports only the abort. */
+  giveUp(error: TicketingError): void {
+    const { failure } = this.link;
+    if (this.isUnderWay && failure !== undefined) {
+      this.effects.log("warn", `gave up connecting: ${failure.message}`);
+    }
+    this.settle(error);
+  }
+
   /** Delivers the result to the caller, if one is still waiting. */
   settle(error?: TicketingError): void {
     this.effects.settle(this.#waiter, error);
