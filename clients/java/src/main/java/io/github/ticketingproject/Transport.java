@@ -75,7 +75,11 @@ final class Transport {
         Socket socket = new Socket();
         attempt.hold(socket);
         socket.connect(new InetSocketAddress(InetAddress.getByName(address), endpoint.port()));
-        socket.setTcpNoDelay(true);
+        try {
+            socket.setTcpNoDelay(true);
+        } catch (SocketException e) {
+            // The connection works without the option. If it is broken, the first read fails.
+        }
         return Stream.of(sockets == null ? socket : speakTls(sockets, socket, endpoint));
     }
 

@@ -2,6 +2,7 @@ package io.github.ticketingproject;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.io.IOException;
 import java.net.InetAddress;
@@ -11,6 +12,7 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.SocketAddress;
 import java.net.URI;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
@@ -18,6 +20,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -65,6 +68,27 @@ class SocketTest {
                 assertEquals(0, log.count("disconnected"));
             }
         }
+    }
+
+    @Test
+    @Tag("slow")
+    void aRefusedSocketOptionFailsNoConnection(@TempDir Path folder) throws Exception {
+        Path strace = Path.of("/usr/bin/strace");
+        assumeTrue(Files.isExecutable(strace), "strace is not installed");
+        Path calls = folder.resolve("calls");
+        List<String> refusing =
+                List.of(
+                        strace.toString(),
+                        "-f",
+                        "--seccomp-bpf",
+                        "--output=" + calls,
+                        "--trace=setsockopt",
+                        "--inject=setsockopt:error=ENOPROTOOPT");
+        // Java itself needs an option to create an IPv6 socket.
+        String ipv4 = "-Djava.net.preferIPv4Stack=true";
+        String url = TestServer.shared().url();
+        assertEquals("answered", Programs.runUnder(refusing, "ping", url, ipv4));
+        assertTrue(Files.readString(calls).contains("TCP_NODELAY"));
     }
 
     @Test

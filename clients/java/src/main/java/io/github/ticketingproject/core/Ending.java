@@ -241,7 +241,7 @@ final class Ending extends Alarm {
         closeTimer = new CloseTimer(nowNs);
         closedBecause = CLOSED;
         isClosing = true;
-        core.opening.settle(CLOSED);
+        core.opening.giveUp(CLOSED);
         writeOff(nowNs);
         core.hurry(nowNs);
         tickClose(nowNs);

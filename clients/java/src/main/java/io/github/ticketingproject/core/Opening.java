@@ -2,12 +2,14 @@ package io.github.ticketingproject.core;
 
 import io.github.ticketingproject.LostReason;
 import io.github.ticketingproject.TicketingException.Kind;
+import java.lang.System.Logger.Level;
 
 /** Opens the first connection, and decides how long to keep trying. */
 final class Opening {
     private final Core core;
     private Call call;
     private long untilNs;
+    private Failure lastFailure;
 
     Opening(Core core) {
         this.core = core;
@@ -36,11 +38,20 @@ final class Opening {
         call = null;
     }
 
+    /** Ends the call early. Logs the last failure, because a cancelled call can't report it. */
+    void giveUp(Failure failure) {
+        if (isUnderWay() && lastFailure != null) {
+            core.effects.log(Level.WARNING, "gave up connecting: " + lastFailure.text());
+        }
+        settle(failure);
+    }
+
     /**
      * Called when the initial connection has failed on every endpoint. Shuts the client down if
      * authentication failed or there is no time left to retry.
      */
     void roundFailed(Failure failure, long nowNs) {
+        lastFailure = failure;
         if (failure.kind() == Kind.AUTH || core.link.isNextRoundAfter(untilNs)) {
             settle(failure);
             String because = "the client could not be opened: " + failure.text();

@@ -15,6 +15,16 @@ import org.junit.jupiter.api.Test;
 class CoreTest {
     private final Rig rig = new Rig();
 
+    @Test
+    void aCallerThatGivesUpBeforeConnectForEndsIsToldWhyConnectingFailed() {
+        Rig opening = new Rig("10.0.0.1", 60_000);
+        opening.loseConnection();
+        assertFalse(opening.effects.toString().contains("WARNING"));
+        opening.core.close(new Outcome(), opening.nowNs);
+        String warning = "WARNING gave up connecting: no server could be reached: 10.0.0.1:1: gone";
+        assertTrue(opening.effects.contains(warning), opening.effects::toString);
+    }
+
     /**
      * REQ-DEFAULT-LEASE REQ-TICKET-EXPIRY: the default 30-second lease is renewed after 10 seconds.
      * The client sets the expiry time 0.2 % early to allow for clock drift.

@@ -56,6 +56,10 @@ final class Rig implements Effects {
 
     /** Creates a core that has begun to connect to a host. */
     Rig(String host) {
+        this(host, 0);
+    }
+
+    Rig(String host, long connectForMs) {
         Endpoint endpoint = new Endpoint(host, 1, null);
         core =
                 new Core(
@@ -68,7 +72,7 @@ final class Rig implements Effects {
                                 null,
                                 new byte[0],
                                 Terms.NONE,
-                                0,
+                                connectForMs * MS,
                                 10_000 * MS,
                                 true,
                                 true),
