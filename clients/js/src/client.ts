@@ -23,6 +23,7 @@ import type {
 } from "./interfaces.js";
 import { type ClientOptions, checkNames, coreSettings, targetOf, transportOf } from "./options.js";
 import { SIGNAL_ONLY, signalOf, Ticket } from "./ticket.js";
+import { setImmediate } from "./timers.js";
 
 export const ADOPT_NAMES = new Set(["leaseMs", "autoExtend", "signal"]);
 export const TRY_NAMES = new Set([...ADOPT_NAMES, "limit", "shared"]);
@@ -276,6 +277,8 @@ export async function connect(
     driver.core.close(undefined, driver.nowMs());
     driver.afterCall();
     await driver.socketsGone();
+    // Node prints warnings later, and an uncaught error would end the process first.
+    if (signal?.aborted) await new Promise((resolve) => setImmediate(resolve));
     throw error;
   }
   return new Client(driver);

@@ -164,3 +164,17 @@ test("the client works if a tool such as msw relays its sockets", async (t) => {
   await using client = await connect(server.url);
   assert.equal(await client.withTicket("relayed", ({ key }) => key), "relayed");
 });
+
+test("an aborted connect warns before it rejects, because an uncaught error ends the process", async () => {
+  const code = `const { ClientCore } = await import("${new URL("../src/core/core.js", import.meta.url)}");
+    const stop = new AbortController();
+    const { disconnected } = ClientCore.prototype;
+    ClientCore.prototype.disconnected = function (...given) {
+      disconnected.apply(this, given);
+      setImmediate(() => queueMicrotask(() => stop.abort()));
+    };
+    process.removeAllListeners("warning").on("warning", ({ message }) => console.log(message));
+    const options = { connectForMs: ${LONG_MS}, signal: stop.signal };
+    await connect("ticketing+unix://${server.folder}/none", options).catch(() => process.exit());`;
+  assert.match(await run(server.url, code), /gave up connecting: .*no such socket/);
+});
