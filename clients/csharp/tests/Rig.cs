@@ -20,7 +20,7 @@ namespace Ticketing.Tests
         internal Rig() : this("192.0.2.1") => Connect();
 
         /// <summary>Creates a client that has begun to connect to the host.</summary>
-        internal Rig(string host)
+        internal Rig(string host, long connectForMs = 0)
         {
             var settings = new Settings
             {
@@ -30,6 +30,7 @@ namespace Ticketing.Tests
                 Label = Label.Explicit("test é"),
                 Secret = Secret,
                 IsObserved = true,
+                ConnectForNs = connectForMs * Ms,
             };
             Core = new ClientCore(settings);
             Core.Open(Opened, NowNs);

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Linq;
 using Ticketing.Core;
 using Xunit;
@@ -24,6 +25,18 @@ namespace Ticketing.Tests
             rig.Lose();
             rig.Resolve("192.0.2.2", "192.0.2.3");
             Assert.Equal("192.0.2.3", rig.Dialled.Last());
+        }
+
+        [Fact]
+        public void ACallerThatGivesUpBeforeConnectForEndsIsToldWhyConnectingFailed()
+        {
+            var rig = new Rig("192.0.2.1", connectForMs: 60_000);
+            var warnings = rig.Effects.OfType<LogLine>().Where(line => line.Level == TraceLevel.Warning);
+            rig.Lose();
+            Assert.Empty(warnings);
+            rig.Core.Close(new Call(), rig.NowNs);
+            rig.Run();
+            Assert.Matches("gave up connecting: .*reset by peer", warnings.Single().Text);
         }
 
         // REQ-CONNECT-EXTRA REQ-CONNECT-SILENT

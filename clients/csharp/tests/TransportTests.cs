@@ -40,6 +40,15 @@ namespace Ticketing.Tests
         }
 
         [Fact]
+        public void ARefusedSocketOptionFailsNoConnection()
+        {
+            // The kernel refuses every TCP option for a UDP socket. Connecting it sends nothing.
+            using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
+            Transport.Connect(socket, new Rig("127.0.0.1").Effects.OfType<ConnectTo>().Single());
+            Assert.True(socket.Connected);
+        }
+
+        [Fact]
         public async Task UnixSocket()
         {
             var path = Path.Combine(folder, "s");

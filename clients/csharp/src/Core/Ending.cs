@@ -164,8 +164,7 @@ namespace Ticketing.Core
                 return;
             closedBecause = "the client is closed";
             isClosing = true;
-            Settle(opening, null, new Failure(ErrorKind.Closed, closedBecause));
-            opening = null;
+            GiveUpOpening(new Failure(ErrorKind.Closed, closedBecause));
             WriteOff(nowNs);
             closeTimer.Start(nowNs);
             TickClose(nowNs);

@@ -12,10 +12,20 @@ namespace Ticketing.Core
             Link.Start(nowNs);
         }
 
+        /// <summary>Ends the call early. Logs the last failure, because a cancelled call can't report it.</summary>
+        private void GiveUpOpening(Failure failure)
+        {
+            if (opening != null && roundFailure != null)
+                Warn($"gave up connecting: {roundFailure.Text}");
+            Settle(opening, null, failure);
+            opening = null;
+        }
+
         /// <summary>Called when the initial connection has failed on every endpoint. Shuts the client down if
         /// authentication failed or there is no time left to retry.</summary>
         private void OpeningFailed(Failure failure, long nowNs)
         {
+            roundFailure = failure;
             if (failure.Kind != ErrorKind.Auth && !Link.IsNextRoundLate(openingUntilNs))
                 return;
             Settle(opening, null, failure);

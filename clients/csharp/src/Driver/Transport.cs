@@ -48,9 +48,9 @@ namespace Ticketing.Driver
             if (to.Endpoint.Path != null)
             {
                 // If the server's backlog is full, nothing but this timeout ends the call, not even Dispose.
-                socket.SendTimeout = UnixConnectMs;
+                SetIfPossible(() => socket.SendTimeout = UnixConnectMs);
                 socket.Connect(new UnixDomainSocketEndPoint(to.Endpoint.Path));
-                socket.SendTimeout = 0;
+                SetIfPossible(() => socket.SendTimeout = 0);
                 return;
             }
             PrepareTcp(socket);
@@ -67,9 +67,21 @@ namespace Ticketing.Driver
 
         private static void PrepareTcp(Socket socket)
         {
-            socket.NoDelay = true;
+            SetIfPossible(() => socket.NoDelay = true);
             if (RuntimeInformation.IsOSPlatform(OSPlatform.Linux))
                 UserTimeout.Set(socket);
+        }
+
+        private static void SetIfPossible(Action setOption)
+        {
+            try
+            {
+                setOption();
+            }
+            catch (SocketException)
+            {
+                // The connection works without the option.
+            }
         }
 
         /// <summary>Returns a readable description of a connection error, with a suggested fix if one is
