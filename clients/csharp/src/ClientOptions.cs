@@ -26,6 +26,8 @@ namespace Ticketing
 
         /// <summary>A prefix added to every key sent to the server. It counts towards the 128-byte limit.
         /// Tickets report their keys without the prefix.</summary>
+        /// <remarks>If you bind these options from configuration, assign this property yourself. The binder's
+        /// source generator, which trimming and AOT turn on, skips it silently.</remarks>
         public LockKey KeyPrefix { get; set; }
 
         /// <summary>The default options for every acquire call.</summary>

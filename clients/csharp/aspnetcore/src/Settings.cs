@@ -18,6 +18,9 @@ internal sealed class Settings : IValidateOptions<TicketingOptions>
             .Where(one => !string.IsNullOrEmpty(one.Value)).ToDictionary(StringComparer.OrdinalIgnoreCase);
         if (values.Remove(nameof(options.Url), out var url))
             options.Url = url;
+        // Trimming may remove what the binder needs for this property, and without its prefix a client locks other keys.
+        if (values.Remove(nameof(ClientOptions.KeyPrefix), out var prefix))
+            options.Client.KeyPrefix = prefix;
         // The binder would read "30" as 30 days.
         foreach (var key in Durations.Where(key => values.GetValueOrDefault(key)?.Contains(':') == false))
             throw Invalid($"{key} must be a duration such as 00:00:30 (got \"{values[key]}\")");

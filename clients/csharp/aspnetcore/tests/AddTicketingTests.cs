@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.ComponentModel;
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using System.Reflection;
@@ -28,6 +29,25 @@ public class AddTicketingTests
         Assert.Equal(Convert.FromHexString(fingerprint), options.Client.Fingerprint!);
         Assert.Equal(1, app.Get<IOptions<HealthCheckServiceOptions>>().Value.Registrations.Count);
     }
+
+    [Fact]
+    public async Task ThePrefixNeedsNoTypeConverter()
+    {
+        var hiding = TypeDescriptor.AddAttributes(typeof(LockKey), new TypeConverterAttribute(typeof(TypeConverter)));
+        try
+        {
+            await using var app = new App(["keyprefix=billing/"]);
+            Assert.Equal("billing/", app.Get<IOptions<TicketingOptions>>().Value.Client.KeyPrefix.ToString());
+        }
+        finally
+        {
+            TypeDescriptor.RemoveProvider(hiding, typeof(LockKey));
+        }
+    }
+
+    [Fact]
+    public void TheReflectionBinderCanConvertAPrefix() =>
+        Assert.Equal(new LockKey("billing/"), TypeDescriptor.GetConverter(typeof(LockKey)).ConvertFrom("billing/"));
 
     [Theory]
     [InlineData("Url=redis://:hunter2@host", "URL")]
