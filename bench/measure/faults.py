@@ -28,11 +28,11 @@ def _run(*words: str) -> str:
 
 
 @contextmanager
-def slow_syncs(pids: Iterable[int], seconds: int) -> Iterator[None]:
+def slow_syncs(pids: Iterable[int], seconds: float) -> Iterator[None]:
     """Make every sync of these processes take longer by `seconds`."""
     calls = "fsync,fdatasync"
     attach = [f"--attach={pid}" for pid in pids]
-    delay = [f"--trace={calls}", f"--inject={calls}:delay_exit={seconds * 1_000_000}"]
+    delay = [f"--trace={calls}", f"--inject={calls}:delay_exit={round(seconds * 1e6)}"]
     with subprocess.Popen(["strace", "-fqq", "--output=/dev/null", *delay, *attach]) as tracer:
         try:
             yield
@@ -188,6 +188,9 @@ FAULTS = {
         burst=100,
     ),
     "delay": Fault(f"a round trip between nodes takes {ROUND_TRIP_S * 1e3:.0f} ms", _delay_links),
+    "frozen-far": Fault(
+        "the leader is frozen while that round trip takes 200 ms", _freeze, round_trip_s=0.2
+    ),
     "slow-failover": Fault(
         "the leader is killed while that round trip takes 500 ms", _kill, round_trip_s=0.5
     ),

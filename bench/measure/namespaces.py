@@ -32,7 +32,8 @@ class Nodes:
 
     def __init__(self, program: Sequence[str], data: Path, logs: Path, *, named: bool) -> None:
         """Create the network. If `named` is true, the nodes find each other through DNS."""
-        self._program, self._data, self._logs = program, data, logs
+        self._data, self._logs = data, logs
+        self.programs = [program for _ in SLOTS]
         self.network = Network(REMOTE + 1)
         self.hosts = self.network.addresses[:REMOTE]
         self.names = [f"node{slot}.example" for slot in SLOTS] if named else self.hosts
@@ -44,7 +45,7 @@ class Nodes:
         options = self._options(slot, self._data / str(slot))
         with (self._logs / f"node{slot}.log").open("ab") as log:
             self.processes[slot] = subprocess.Popen(
-                [*self.network.inside(slot), *self._program, *options],
+                [*self.network.inside(slot), *self.programs[slot], *options],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
