@@ -2,5 +2,5 @@
 
 module Ticketing
   # The version of this gem.
-  VERSION = '0.5.0'
+  VERSION = '0.6.0'
 end
