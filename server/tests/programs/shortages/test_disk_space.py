@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import subprocess
 from contextlib import ExitStack, suppress
@@ -135,6 +136,26 @@ def test_the_warning_about_a_small_disk_follows_max_memory(
         done = run([*disk.prefix, *program], "--check", *flags)
     assert (done.returncode, "the limits need" in done.stderr) == (0, warns), done.stderr
     assert "4566 MiB" not in done.stderr
+
+
+@pytest.mark.parametrize("memory_mib", [256, 512, 1_024, 4_096, 32_768])
+@pytest.mark.parametrize("limits", [(), ("--max-connections=1",)], ids=["derived", "largest-table"])
+def test_the_manuals_rule_for_the_disk_is_enough_at_any_load(
+    program: list[str], memory_mib: int, limits: tuple[str, ...], tmp_path: Path
+) -> None:
+    def warnings_with(size_mib: int) -> str:
+        folder = tmp_path / str(size_mib)
+        flags = ("--listen=127.0.0.1:0", f"--data-dir={folder}/data", *limits)
+        with small_disk(folder, size_mib) as disk:
+            done = run([*disk.prefix, *program], "--check", f"--max-memory={memory_mib}MiB", *flags)
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    rule_mib, log_mib = max(2 * memory_mib, 1_024), 64
+    assert "the limits need" not in warnings_with(rule_mib)
+    # The warning asks for some log, and for two of the largest snapshots that the limits allow.
+    (least_mib,) = re.findall(r"the limits need at least (\d+) MiB", warnings_with(log_mib))
+    assert directory_bound((int(least_mib) - log_mib) * MIB // 2) <= rule_mib * MIB
 
 
 def test_the_least_disk_is_enough_for_a_table_at_its_limits(
