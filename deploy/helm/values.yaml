@@ -58,6 +58,8 @@ minReadySeconds: 40
 upgradeWithDowntime: false
 
 storage:
+  # Give each node twice as much disk space as its --max-memory (resources.limits.memory below), and at least 1 GiB. This default suits a
+  # memory limit of up to 1Gi. Without a memory limit, the nodes warn that their disks are too small. See "Disk space" in docs/server.md.
   size: 2Gi
   # Default: the default storage class of your Kubernetes cluster.
   class: ""

@@ -56,6 +56,14 @@ def test_no_command_assumes_a_data_directory_or_accepts_an_empty_one() -> None:
     assert not re.findall(r".*(?:/var/lib\b|\$\{?DATA_DIR(?!:\?)).*", commands)
 
 
+def test_the_pages_and_the_chart_give_one_rule_for_the_disk() -> None:
+    """`server/tests/programs/shortages/test_disk_space.py` tries this rule on both servers."""
+    pages = [f"docs/{name}.md" for name in ("server", "checklist", "deploy", "kubernetes")]
+    rule = r"twice as much disk space.*--max-memory.*, and at least 1 GiB"
+    for name in (*pages, "deploy/helm/values.yaml"):
+        assert re.search(rule, (ROOT / name).read_text()), name
+
+
 def test_a_block_that_is_not_run_and_a_field_that_is_not_shown_are_noticed(tmp_path: Path) -> None:
     (tmp_path / "new.md").write_text(PAGE)
     reader = Reader([tmp_path / "new.md"])

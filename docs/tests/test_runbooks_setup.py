@@ -41,7 +41,7 @@ def new_client(site: Site, reader: Reader, source: Host) -> Host:
 @on_both_servers
 @follows(
     "server.md", "server.md#start-the-server", "server.md#check-the-server", "server.md#memory",
-    "server.md#disk-space",
+    "server.md#at-a-limit", "server.md#disk-space", "server.md#if-the-disk-is-smaller",
 )  # fmt: skip
 def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     server = site.connect()

@@ -50,5 +50,5 @@ def small_disk(path: Path, size_mib: int, files: int = 1_000) -> Iterator[Disk]:
 
 
 def directory_bound(snapshot_bytes: int) -> int:
-    """Return the most space that a data directory takes, as docs/server.md states it."""
+    """Return the most space that a data directory takes, as docs/internals/reasons.md says."""
     return 500 * MIB + 14 * snapshot_bytes
