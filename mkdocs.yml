@@ -80,6 +80,7 @@ nav:
       - docs/platforms.md
       - docs/how-it-works.md
       - docs/comparison.md
+      - docs/migrating.md
   - Use:
       - docs/libraries.md
       - docs/fencing.md
