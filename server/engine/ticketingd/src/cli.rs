@@ -15,7 +15,7 @@ use crate::driver::core::Core;
 use crate::driver::node::open_node;
 use crate::driver::os::signals::{self, Signals};
 use crate::driver::os::{memory, system, threads};
-use crate::driver::Server;
+use crate::driver::{EventLoop, Server};
 use crate::failure::Failure;
 use crate::settings::sources::Given;
 use crate::settings::table::{Setting, SETTINGS};
@@ -226,7 +226,10 @@ fn health(given: &Given) -> Result<(), Failure> {
     }
 }
 
-fn serve<C: Core>(start: impl FnOnce() -> Result<Server<C>, Failure>, settings: &Settings) -> Result<(), Failure> {
+fn serve<C: Core>(start: impl FnOnce() -> Result<Server<C>, Failure>, settings: &Settings) -> Result<(), Failure>
+where
+    Server<C>: EventLoop,
+{
     let (signals, server) = Signals::catch_during(start)?;
     let mut server = server?;
     log_tls_warnings(&server.log, settings);
@@ -238,7 +241,10 @@ fn serve<C: Core>(start: impl FnOnce() -> Result<Server<C>, Failure>, settings: 
     result.inspect(|()| server.log.always(Level::Info, "stopped", "", Vec::new()))
 }
 
-fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, signals: &Signals) -> Result<(), Failure> {
+fn serve_until_drained<C: Core>(server: &mut Server<C>, settings: &Settings, signals: &Signals) -> Result<(), Failure>
+where
+    Server<C>: EventLoop,
+{
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() { Duration::ZERO } else { REPLAY_TIMEOUT };
@@ -256,8 +262,7 @@ fn serve_until_drained(server: &mut Server<impl Core>, settings: &Settings, sign
     }
     system::notify("STOPPING=1");
     server.log.always(Level::Info, "draining", "", Vec::new());
-    server.hand_over()?;
-    server.drain();
+    server.drain()?;
     let begun = Instant::now();
     while server.has_connections() && begun.elapsed() < Duration::from_millis(DRAIN_TIMEOUT_MS.into()) {
         server.turn()?;

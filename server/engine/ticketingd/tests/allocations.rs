@@ -11,7 +11,7 @@ use ticketing_node::dispatcher::MemoryDispatcher;
 use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
 use ticketingd::driver::os::socket::Socket;
-use ticketingd::driver::Server;
+use ticketingd::driver::{EventLoop, Server};
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::Settings;
 

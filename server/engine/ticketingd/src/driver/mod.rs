@@ -21,7 +21,7 @@ use ticketing_table::table::MS;
 use ticketing_table::trim::Trims;
 
 use self::clients::Clients;
-use self::core::{peers, Core};
+use self::core::Core;
 use self::http::admin::Admin;
 use self::http::console;
 use self::http::web::Web;
@@ -33,8 +33,9 @@ use self::os::source::Source;
 use self::os::system::{self, clock_ns};
 use self::reloading::files::{self, Update, Watcher};
 use self::reloading::reloader::Reloader;
+use crate::backend::Backend;
 use crate::failure::Failure;
-use crate::settings::tls::TlsFiles;
+use crate::settings::tls::{Tls, TlsFiles};
 use crate::settings::values::Address;
 use crate::settings::Settings;
 
@@ -76,17 +77,141 @@ fn all_listeners<'a>(
     clients.iter_mut().chain(&mut web.listeners).chain(admin.iter_mut().flat_map(|admin| &mut admin.listeners))
 }
 
+/// What a cluster node needs to meet the others.
+struct PeerPort {
+    listeners: Vec<Listener>,
+    tls: Option<Tls>,
+}
+
+/// The steps that differ between memory mode and a node. A server is one or the other from its start.
+pub trait EventLoop {
+    /// Wait until there is something to do or a signal arrives, and do one turn.
+    fn turn(&mut self) -> Result<(), Failure>;
+
+    /// Hand over any leadership, stop accepting connections, and ask all clients to leave in the next turn.
+    fn drain(&mut self) -> Result<(), Failure>;
+
+    /// Close all connections without sending anything more, and finish the queued writes.
+    fn close(&mut self);
+}
+
 impl Server<MemoryDispatcher<Socket>> {
     pub fn in_memory(settings: &Settings, log: Logger) -> Result<Self, Failure> {
         let secrets = settings.access.secrets.clone();
         let core = |_| Ok(Dispatcher::new(settings.limits, secrets, log.clone(), system::unix_ms(), clock_ns()));
-        Server::start(settings, log.clone(), core)
+        // `--check` starts no node, and only tries the port for peers.
+        let (server, _) = Server::start(settings, log.clone(), core)?;
+        Ok(server)
+    }
+}
+
+impl EventLoop for Server<MemoryDispatcher<Socket>> {
+    fn turn(&mut self) -> Result<(), Failure> {
+        let busy = self.clients.queues.clients.len();
+        let Some(now) = self.wait()? else { return Ok(()) };
+        let bytes = self.read_clients(busy, now);
+        // A lease must not begin before its request was read.
+        let now = clock_ns();
+        self.discount_stall(now);
+        self.due_ns = self.core.end_turn(now).min(self.tick_ns);
+        self.clients.pace.measured(bytes, clock_ns() - now);
+        self.write_clients(now);
+        self.finish_turn(now);
+        Ok(())
+    }
+
+    fn drain(&mut self) -> Result<(), Failure> {
+        self.drain_clients();
+        Ok(())
+    }
+
+    fn close(&mut self) {
+        self.close_clients();
     }
 }
 
 impl Server<NodeDriver> {
     pub fn on_disk(settings: &Settings, path: &Path, log: Logger) -> Result<Self, Failure> {
-        Server::start(settings, log.clone(), |waker| NodeDriver::open(settings, path, log, waker))
+        let (mut server, port) =
+            Server::start(settings, log.clone(), |waker| NodeDriver::open(settings, path, log, waker))?;
+        if let Some(cluster) = &settings.cluster {
+            let peers = server.core.start_peers(cluster, port.listeners, server.poll.registry().try_clone()?)?;
+            if let Some(tls) = &port.tls {
+                peers.use_tls(tls);
+            }
+            let listening = server.web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
+            peers.own_console = console::announced(listening, cluster);
+            peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
+        }
+        Ok(server)
+    }
+
+    fn read_peers(&mut self) {
+        let Some(peers) = self.core.peers_mut() else { return };
+        for event in &self.events {
+            match event.token().into() {
+                Source::Peer(number) => peers.on_event(number, event),
+                Source::Relay(number, side) => peers.relays.on_event(number, side, event),
+                _ => {}
+            }
+        }
+        self.core.read_peers(&mut self.buffer);
+    }
+
+    fn serve_relays(&mut self, now: u64) {
+        self.due_ns = self.due_ns.min(self.core.serve_relays(self.clients.tls.as_ref(), &mut self.buffer, now));
+        while let Some(arrival) = self.core.peers_mut().and_then(|peers| peers.relays.arrivals.pop()) {
+            self.due_ns = now;
+            self.clients.adopt(self.poll.registry(), &mut self.core, arrival, now);
+        }
+    }
+
+    /// If this node leads a cluster, transfer the leadership, and wait a moment for the next leader.
+    fn hand_over(&mut self) -> Result<(), Failure> {
+        if self.core.begin_hand_over() {
+            let until_ns = clock_ns() + TRANSFER_NS;
+            self.due_ns = 0;
+            while clock_ns() < until_ns && !self.core.has_handed_over() {
+                self.due_ns = self.due_ns.min(until_ns);
+                self.turn()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl EventLoop for Server<NodeDriver> {
+    fn turn(&mut self) -> Result<(), Failure> {
+        let busy = self.clients.queues.clients.len();
+        let Some(now) = self.wait()? else { return Ok(()) };
+        self.read_peers();
+        self.read_clients(busy, now);
+        // A lease must not begin before its request was read.
+        let now = clock_ns();
+        if let (Some(stall_ns), Some(peers)) = (self.discount_stall(now), self.core.peers_mut()) {
+            peers.discount_stall(stall_ns);
+        }
+        self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
+        // A node's requests wait in a queue that has a work budget of its own.
+        self.clients.queues.unpark(self.core.dispatcher());
+        self.write_clients(now);
+        self.serve_relays(now);
+        self.finish_turn(now);
+        Ok(())
+    }
+
+    fn drain(&mut self) -> Result<(), Failure> {
+        self.hand_over()?;
+        if let Some(peers) = self.core.peers_mut() {
+            peers.relays.must_close = true;
+        }
+        self.drain_clients();
+        Ok(())
+    }
+
+    fn close(&mut self) {
+        self.close_clients();
+        self.core.close();
     }
 }
 
@@ -96,7 +221,7 @@ impl<C: Core> Server<C> {
         settings: &Settings,
         log: Logger,
         core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<(Self, PeerPort), Failure> {
         let (mut pems, mut expiries) = (Vec::new(), Vec::new());
         let mut load = |name, files: &Option<TlsFiles>| -> Result<_, Failure> {
             let Some(files) = files else { return Ok(None) };
@@ -116,23 +241,11 @@ impl<C: Core> Server<C> {
         let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
         let peer_listeners = Listener::bind_published("--peer-listen", peer_listen)?;
         let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
-        if let Some((node, cluster)) = core.node().zip(settings.cluster.as_ref()) {
-            node.start_peers(cluster, peer_listeners, poll.registry().try_clone()?)?;
-            node.peers_mut().into_iter().zip(&peer_tls).for_each(|(peers, tls)| peers.use_tls(tls));
-        } else {
-            // `--check` starts no node, and only tries the addresses.
-            drop(peer_listeners);
-        }
         let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
         let mut listeners = bind("--listen", &settings.listen)?;
         let mut web = Web::new(settings, &core, log.clone());
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen)?;
         web.process.expiries = expiries;
-        if let Some((peers, cluster)) = peers(&mut core).zip(settings.cluster.as_ref()) {
-            let listening = web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
-            peers.own_console = console::announced(listening, cluster);
-            peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
-        }
         let admin = (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls, log.clone()));
         let mut admin = admin.transpose()?.map(Box::new);
         for listener in all_listeners(&mut listeners, &mut web, &mut admin) {
@@ -141,7 +254,7 @@ impl<C: Core> Server<C> {
         let watcher = Watcher::new(settings.access.clone(), settings.door_files(), pems);
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
         let now = clock_ns();
-        Ok(Server {
+        let server = Server {
             core,
             clients: Clients { listeners, tls, queues: Default::default(), pace: Default::default(), log: log.clone() },
             log,
@@ -157,7 +270,8 @@ impl<C: Core> Server<C> {
             tick_ns: now + TICK_NS,
             stalls_at_ns: now + GAP_NS_MAX,
             lags_ns: [0; LAG_SAMPLES],
-        })
+        };
+        Ok((server, PeerPort { listeners: peer_listeners, tls: peer_tls }))
     }
 
     /// Return the addresses for clients, for HTTP and for administration.
@@ -180,35 +294,18 @@ impl<C: Core> Server<C> {
         self.admin.as_ref().is_some_and(|admin| admin.has_calls())
     }
 
-    /// If this node leads a cluster, transfer the leadership, and wait a moment for the next leader.
-    pub fn hand_over(&mut self) -> Result<(), Failure> {
-        if self.core.node().is_some_and(|node| node.begin_hand_over()) {
-            let until_ns = clock_ns() + TRANSFER_NS;
-            self.due_ns = 0;
-            while clock_ns() < until_ns && !self.core.node().is_some_and(|node| node.has_handed_over()) {
-                self.due_ns = self.due_ns.min(until_ns);
-                self.turn()?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Stop accepting connections, and ask all clients to leave in the next turn.
-    pub fn drain(&mut self) {
+    fn drain_clients(&mut self) {
         self.clients.listeners.clear();
-        peers(&mut self.core).into_iter().for_each(|peers| peers.relays.must_close = true);
         self.core.dispatcher().drain(clock_ns());
         self.due_ns = 0;
     }
 
-    /// Close all connections without sending anything more, and finish the queued writes.
-    pub fn close(&mut self) {
+    fn close_clients(&mut self) {
         self.clients.listeners.clear();
         let dispatcher = self.core.dispatcher();
         for handle in dispatcher.connections.iter().map(|(handle, _)| handle).collect::<Vec<_>>() {
             dispatcher.remove(handle);
         }
-        self.core.node().into_iter().for_each(NodeDriver::close);
     }
 
     /// Have the secret, access and TLS files read again.
@@ -217,44 +314,48 @@ impl<C: Core> Server<C> {
         _ = self.watcher.0.send(());
     }
 
-    /// Wait until there is something to do or a signal arrives, and do one turn.
-    pub fn turn(&mut self) -> Result<(), Failure> {
+    /// Wait until there is something to do, and note the events. Return the time, or None after a signal.
+    fn wait(&mut self) -> Result<Option<u64>, Failure> {
         let timeout = Duration::from_nanos(self.due_ns.saturating_sub(clock_ns()));
         match self.poll.poll(&mut self.events, Some(timeout)) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(None),
             result => result?,
         }
         let now = clock_ns();
-        let busy = self.clients.queues.clients.len();
         self.take_events(now);
         if now >= self.tick_ns {
             self.tick(now);
         }
-        self.core.node().into_iter().for_each(|node| node.read_peers(&mut self.buffer));
+        Ok(Some(now))
+    }
+
+    /// Return how many bytes of requests were read. `busy` clients had input left from the last turn.
+    fn read_clients(&mut self, busy: usize, now: u64) -> usize {
         self.clients.read_handshakes(&mut self.core, &mut self.buffer, now);
         let bytes = self.clients.read_requests(&mut self.core, &mut self.buffer, busy, now);
         self.clients.accept(self.poll.registry(), &mut self.core, now);
-        // A lease must not begin before its request was read.
-        let now = clock_ns();
-        if now > self.stalls_at_ns {
-            self.core.dispatcher().discount_stall(now - self.stalls_at_ns, now);
-            self.web.discount_stall(now - self.stalls_at_ns);
-            self.admin.iter_mut().for_each(|admin| admin.discount_stall(now - self.stalls_at_ns));
-            if let Some(peers) = peers(&mut self.core) {
-                peers.discount_stall(now - self.stalls_at_ns);
-            }
+        bytes
+    }
+
+    /// If the server has stalled, keep that out of the connections' timeouts, and return for how long.
+    fn discount_stall(&mut self, now: u64) -> Option<u64> {
+        let stall_ns = now.checked_sub(std::mem::replace(&mut self.stalls_at_ns, now + GAP_NS_MAX))?;
+        self.core.dispatcher().discount_stall(stall_ns, now);
+        self.web.discount_stall(stall_ns);
+        if let Some(admin) = &mut self.admin {
+            admin.discount_stall(stall_ns);
         }
-        self.stalls_at_ns = now + GAP_NS_MAX;
-        self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
-        match self.core.node() {
-            // A node's requests wait in a queue that has a work budget of its own.
-            Some(_) => self.clients.queues.unpark(self.core.dispatcher()),
-            None => self.clients.pace.measured(bytes, clock_ns() - now),
-        }
+        Some(stall_ns)
+    }
+
+    fn write_clients(&mut self, now: u64) {
         while let Some(handle) = self.core.dispatcher().next_with_news() {
             self.clients.write(self.poll.registry(), &mut self.core, handle, now);
         }
-        self.serve_relays(now);
+    }
+
+    /// Serve the HTTP ports, and decide when the next turn is due.
+    fn finish_turn(&mut self, now: u64) {
         self.limit_memory(now);
         self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &mut self.core, now));
         if let Some(admin) = &mut self.admin {
@@ -263,16 +364,6 @@ impl<C: Core> Server<C> {
         }
         if self.clients.queues.has_input() || self.clients.listeners.iter().any(|listener| listener.is_ready) {
             self.due_ns = now;
-        }
-        Ok(())
-    }
-
-    fn serve_relays(&mut self, now: u64) {
-        let Some(node) = self.core.node() else { return };
-        self.due_ns = self.due_ns.min(node.serve_relays(self.clients.tls.as_ref(), &mut self.buffer, now));
-        while let Some(arrival) = peers(&mut self.core).and_then(|peers| peers.relays.arrivals.pop()) {
-            self.due_ns = now;
-            self.clients.adopt(self.poll.registry(), &mut self.core, arrival, now);
         }
     }
 
@@ -300,11 +391,13 @@ impl<C: Core> Server<C> {
                 }
                 Source::Client(_) => {}
                 Source::Visitor(number) => self.web.on_event(number, event),
-                Source::Caller(number) => self.admin.iter_mut().for_each(|admin| admin.on_event(number, event)),
-                Source::Peer(number) => peers(&mut self.core).into_iter().for_each(|it| it.on_event(number, event)),
-                Source::Relay(number, side) => {
-                    peers(&mut self.core).into_iter().for_each(|it| it.relays.on_event(number, side, event))
+                Source::Caller(number) => {
+                    if let Some(admin) = &mut self.admin {
+                        admin.on_event(number, event);
+                    }
                 }
+                // `read_peers` takes these.
+                Source::Peer(_) | Source::Relay(..) => {}
                 // There are few listeners, and trying one in vain is cheap.
                 Source::Listener => {
                     all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry)

@@ -26,7 +26,7 @@ use super::disk::writer::{self, Writer};
 use super::node_health::{is_restore_pause, NodeHealth};
 use super::open_node::{failure, lock, open_node, OpenedNode};
 use super::peers::{Peers, Plumbing, Unreadable};
-use super::real_io::{Event, Inbox, RealIo};
+use super::real_io::{Event, Inbox, RealIo, TurnReport};
 use super::snapshot_waiters::SnapshotWaiters;
 use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
 use crate::driver::os::listener::{Accepted, Listener};
@@ -55,6 +55,8 @@ pub struct NodeDriver {
     health: NodeHealth,
     space: Arc<Space>,
     snapshot_waiters: SnapshotWaiters,
+    /// When the snapshot in progress was begun.
+    snapshot_begun_ns: Option<u64>,
     /// The last leader that this node has known of, and its term.
     last_leader: (u64, u64),
     /// The senders of the snapshots that are being decoded.
@@ -100,6 +102,7 @@ impl NodeDriver {
             health,
             space,
             snapshot_waiters: SnapshotWaiters::default(),
+            snapshot_begun_ns: None,
             last_leader: (0, 0),
             decoding: Vec::new(),
             is_leaving: false,
@@ -107,20 +110,23 @@ impl NodeDriver {
         })
     }
 
-    /// Save and send the new entries, and apply the committed ones. See `Core::end_turn`.
+    /// Save and send the new entries, and apply the committed ones. Return when the next turn is due, or `NEVER`.
+    /// After an error, nothing more may be sent to clients.
     pub fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {
         while let Ok(event) = self.events.try_recv() {
             self.on_event(event, now)?;
         }
         let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.io, now);
-        if let Some(reason) = self.io.ended.take() {
+        let TurnReport { compacted, installed, offers, ended } = self.io.take_report();
+        if let Some(reason) = ended {
             return Err(self.fail(EXIT_DATA_DIR, &reason));
         }
         if self.node.serving.limits.buffered_bytes.is_some() {
             self.node.serving.mode.check_held_keys();
         }
-        let due_ns = due_ns.min(self.serve_peers(now)?);
-        Ok(if self.after_turn(now) { now } else { due_ns })
+        let due_ns = due_ns.min(self.serve_peers(offers, now)?);
+        self.after_turn(now);
+        Ok(if self.note_snapshots(installed, compacted, now) { now } else { due_ns })
     }
 
     /// Whether the log from before the start has yet to be applied, and that needs no peers.
@@ -134,11 +140,11 @@ impl NodeDriver {
         cluster: &ClusterSettings,
         listeners: Vec<Listener>,
         registry: Registry,
-    ) -> io::Result<()> {
+    ) -> io::Result<&mut Peers> {
         let RealIo { inbox, reader, reading, .. } = &self.io;
         let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
-        self.io.peers = Some(Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?);
-        Ok(())
+        let peers = Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?;
+        Ok(self.io.peers.insert(peers))
     }
 
     pub fn peers_mut(&mut self) -> Option<&mut Peers> {
@@ -255,7 +261,7 @@ impl NodeDriver {
     }
 
     fn on_snapshot_written(&mut self, index: u64, written: io::Result<usize>, now: u64) {
-        let begun_ns = self.io.snapshot_begun_ns.take().unwrap_or(now);
+        let begun_ns = self.snapshot_begun_ns.take().unwrap_or(now);
         match written {
             Ok(size) => {
                 self.counts.snapshots.add(now.saturating_sub(begun_ns));
@@ -289,14 +295,16 @@ impl NodeDriver {
                     return Ok(());
                 }
                 self.log_snapshot_failure(Level::Warning, index, &reason, now);
-                self.io.snapshot_begun_ns = None;
+                self.snapshot_begun_ns = None;
                 if !self.node.is_making_snapshot() {
                     self.snapshot_waiters.fail(&format!("no snapshot was made: {reason}"));
                 }
             }
             Event::SnapshotRead(index, result, offer) => {
                 let file = self.on_snapshot_read(index, result, now);
-                offer.into_iter().for_each(|offer| self.send_snapshot(&offer, file.clone()));
+                if let Some(offer) = offer {
+                    self.send_snapshot(&offer, file);
+                }
             }
             Event::SnapshotDecoded(message, file, read) => {
                 self.decoding.retain(|&sender| sender != message.sender);
@@ -337,8 +345,8 @@ impl NodeDriver {
     }
 
     /// Do what the peers' connections need after a turn. Return when the next turn is due.
-    fn serve_peers(&mut self, now: u64) -> Result<u64, Failure> {
-        while let Some(message) = self.io.offers.pop() {
+    fn serve_peers(&mut self, offers: Vec<Message>, now: u64) -> Result<u64, Failure> {
+        for message in offers.into_iter().rev() {
             let Body::InstallSnapshot(offer) = &message.body else { continue };
             match self.interpreter.file_of(&offer.snapshot) {
                 None => self.io.read_snapshot(offer.snapshot.index, Some(message)),
@@ -376,8 +384,8 @@ impl NodeDriver {
         }
     }
 
-    /// Note what the last turn has changed. Return whether another one must follow at once.
-    fn after_turn(&mut self, now: u64) -> bool {
+    /// Note what the last turn has changed.
+    fn after_turn(&mut self, now: u64) {
         self.health.check(&self.node, self.io.peers.as_ref(), now);
         self.see_leader(now);
         self.space.reserve(self.node.reserved_bytes());
@@ -385,17 +393,21 @@ impl NodeDriver {
             self.has_replayed = true;
             memory::trim();
         }
-        if let Some((index, file)) = self.io.installed.take().filter(|&(index, _)| index > 1) {
+    }
+
+    /// Hand a turn's snapshots to those who wait for one. Return whether another turn must follow at once.
+    fn note_snapshots(&mut self, installed: Option<(u64, File)>, compacted: Option<Compacted>, now: u64) -> bool {
+        if let Some((index, file)) = installed.filter(|&(index, _)| index > 1) {
             let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(file.len()))];
             self.log.limited(now, Level::Info, "snapshot_installed", "", fields);
             // This has cancelled any snapshot that the node was making.
             self.snapshot_waiters.deliver(index, &file);
-            self.io.snapshot_begun_ns = None;
+            self.snapshot_begun_ns = None;
         }
-        if self.node.is_making_snapshot() {
-            self.io.snapshot_begun_ns.get_or_insert(now);
+        if self.node.is_making_snapshot() || compacted.is_some() {
+            self.snapshot_begun_ns.get_or_insert(now);
         }
-        let Some(Compacted { snapshot, file, .. }) = self.io.compacted.take() else { return false };
+        let Some(Compacted { snapshot, file, .. }) = compacted else { return false };
         self.snapshot_waiters.deliver(snapshot.index, &file);
         if !self.snapshot_waiters.is_empty() {
             // These callers asked after this snapshot was begun.

@@ -20,7 +20,7 @@ use ticketing_node::storage::stop_files::StopFile;
 
 use super::disk::writer::{self, Job, Writer};
 use super::peers::Peers;
-use crate::driver::os::system::{self, clock_ns};
+use crate::driver::os::system;
 use crate::driver::os::threads::Worker;
 use crate::failure::lacks_descriptors;
 
@@ -52,6 +52,19 @@ impl Inbox {
     }
 }
 
+/// The effects of a turn that the driver must follow up.
+#[derive(Default)]
+pub struct TurnReport {
+    /// The snapshot that the node has finished.
+    pub compacted: Option<Compacted>,
+    /// The index and the file of the snapshot that the node has taken from its leader.
+    pub installed: Option<(u64, File)>,
+    /// The `InstallSnapshot` messages, which need their files.
+    pub offers: Vec<Message>,
+    /// Why the node has ended.
+    pub ended: Option<String>,
+}
+
 /// A node's disk and its connections to peers.
 pub struct RealIo {
     pub writer: Writer,
@@ -63,36 +76,19 @@ pub struct RealIo {
     replaying: Worker,
     /// None for a server without a cluster.
     pub peers: Option<Peers>,
-    /// When the snapshot in progress was begun.
-    pub snapshot_begun_ns: Option<u64>,
-    /// The snapshot that the node has finished in this turn.
-    pub compacted: Option<Compacted>,
-    /// The index and the file of the snapshot that the node has taken from its leader in this turn.
-    pub installed: Option<(u64, File)>,
-    /// The `InstallSnapshot` messages of this turn, which need their files.
-    pub offers: Vec<Message>,
-    /// Why the node has ended.
-    pub ended: Option<String>,
+    turn: TurnReport,
 }
 
 impl RealIo {
     pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> io::Result<Self> {
         let (reading, replaying) = (Worker::start("read")?, Worker::start("replay")?);
         replaying.run(system::lower_priority_of_thread);
-        let (peers, snapshot_begun_ns, compacted, installed, offers, ended) = Default::default();
-        Ok(RealIo {
-            writer,
-            reader,
-            inbox,
-            reading,
-            replaying,
-            peers,
-            snapshot_begun_ns,
-            compacted,
-            installed,
-            offers,
-            ended,
-        })
+        Ok(RealIo { writer, reader, inbox, reading, replaying, peers: None, turn: TurnReport::default() })
+    }
+
+    /// Return what has happened since the last call.
+    pub fn take_report(&mut self) -> TurnReport {
+        std::mem::take(&mut self.turn)
     }
 
     /// Read a stored snapshot, for `Event::SnapshotRead`.
@@ -117,13 +113,15 @@ impl RealIo {
 impl NodeIo for RealIo {
     fn send(&mut self, message: Outgoing) {
         match message {
-            Outgoing::Raft(offer @ Message { body: Body::InstallSnapshot(_), .. }) => self.offers.push(offer),
+            Outgoing::Raft(offer @ Message { body: Body::InstallSnapshot(_), .. }) => self.turn.offers.push(offer),
             _ => self.peers.as_mut().expect("a cluster").send(message),
         }
     }
 
     fn flush(&mut self) {
-        self.peers.iter_mut().for_each(Peers::flush);
+        if let Some(peers) = &mut self.peers {
+            peers.flush();
+        }
     }
 
     fn disconnect(&mut self, node_id: u64, reason: &'static str) {
@@ -132,14 +130,13 @@ impl NodeIo for RealIo {
 
     fn save(&mut self, save: Save, install: Option<File>) {
         if let Some((snapshot, file)) = save.snapshot.as_ref().zip(install.as_ref()) {
-            self.installed = Some((snapshot.index, file.clone()));
+            self.turn.installed = Some((snapshot.index, file.clone()));
         }
         self.writer.put(Job::Write(save, install));
     }
 
     fn store_snapshot(&mut self, compacted: Compacted) {
-        self.snapshot_begun_ns.get_or_insert_with(clock_ns);
-        self.writer.put_snapshot(self.compacted.insert(compacted).clone());
+        self.writer.put_snapshot(self.turn.compacted.insert(compacted).clone());
     }
 
     fn make_snapshot(&mut self, index: u64) {
@@ -181,6 +178,6 @@ impl NodeIo for RealIo {
     }
 
     fn end(&mut self, reason: String) {
-        self.ended = Some(reason);
+        self.turn.ended = Some(reason);
     }
 }

@@ -5,7 +5,7 @@ use ticketing_node::logger::{Level, Logger, Value};
 
 use super::files::{self, Update};
 use crate::driver::clients::Clients;
-use crate::driver::core::{peers, Core};
+use crate::driver::core::Core;
 use crate::driver::http::admin::Admin;
 use crate::driver::http::web::Web;
 use crate::driver::os::system;
@@ -40,8 +40,16 @@ impl<C: Core> Reloader<'_, C> {
                         let of_port = self.admin.iter_mut().map(|admin| &mut admin.guard);
                         of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
                     }
-                    Door::Status => self.web.guards.pages.iter_mut().for_each(|guard| guard.replace(&secrets)),
-                    Door::Peers => self.core.node().into_iter().for_each(|node| node.use_peer_secrets(&secrets, now)),
+                    Door::Status => {
+                        if let Some(guard) = &mut self.web.guards.pages {
+                            guard.replace(&secrets);
+                        }
+                    }
+                    Door::Peers => {
+                        if let Some(node) = self.core.node() {
+                            node.use_peer_secrets(&secrets, now);
+                        }
+                    }
                 }
                 for warning in secrets::weak(&secrets) {
                     self.log.always(Level::Warning, "settings", &warning, Vec::new());
@@ -53,8 +61,16 @@ impl<C: Core> Reloader<'_, C> {
             }
             Update::Tls(file, tls) => {
                 match file {
-                    files::ADMIN_TLS => self.admin.iter_mut().for_each(|admin| admin.tls = Some(tls.configs.clone())),
-                    files::PEER_TLS => peers(self.core).into_iter().for_each(|peers| peers.use_tls(&tls)),
+                    files::ADMIN_TLS => {
+                        if let Some(admin) = &mut self.admin {
+                            admin.tls = Some(tls.configs.clone());
+                        }
+                    }
+                    files::PEER_TLS => {
+                        if let Some(peers) = self.core.node().and_then(|node| node.peers_mut()) {
+                            peers.use_tls(&tls);
+                        }
+                    }
                     _ => self.clients.tls = Some(tls.configs),
                 }
                 let expiries = &mut self.web.process.expiries;

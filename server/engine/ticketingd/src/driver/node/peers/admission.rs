@@ -1,7 +1,7 @@
 //! Decides which authenticated connections become a pair, and refuses peers that don't fit.
 
 use ticketing_node::formats_gen::{ANY_SLOT, CHANNEL_CONTROL, CHANNEL_RELAY, COPIED_TERM};
-use ticketing_node::logger::{Logger, Value};
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_node::peers::frames;
 use ticketing_node::peers::hello::{Card, PeerRefused, OTHER_CLUSTER};
 use ticketing_node::raft::messages::{Body, Message};
@@ -14,26 +14,44 @@ use super::{card, event, Node, Peers, BEAT_NS};
 /// A process counts as running if it was heard within this many beats.
 const LIVE_BEATS: u32 = 3;
 pub const DIAL_AGAIN: &str = "an earlier process of the peer was still connected";
+const DOUBLE: &str = "double";
 const CONNECTED_AGAIN: &str = "the peer connected again";
 
 /// Close a connection that can't go on, and log why.
 pub fn give_up(node: &mut Node, log: &Logger, channel: &mut Channel, trouble: Trouble, now: u64) {
     match trouble {
         Trouble::Bad(bad) => {
-            event(log, "peer_bad_frame", &channel.address, &bad.0, None, now);
+            event(log, Level::Warning, "peer_bad_frame", &channel.address, &bad.0, None, now);
             channel.close(&bad.0);
         }
         Trouble::Refused(refused) => {
-            channel.was_refused = true;
-            channel.write(|out| out.extend(&refused.last_bytes));
-            channel.close(&refused.text);
+            refuse(channel, &refused);
             log_refusal(node, log, &channel.address, &refused, channel.handshake.peer.as_ref(), now);
         }
     }
 }
 
+fn refuse(channel: &mut Channel, refused: &PeerRefused) {
+    channel.was_refused = true;
+    channel.write(|out| out.extend(&refused.last_bytes));
+    channel.close(&refused.text);
+}
+
+/// Log that two processes claim one slot.
+fn log_double(log: &Logger, address: &str, text: &str, now: u64) {
+    event(log, Level::Error, "peer_refused", address, text, Some(("reason", Value::text(DOUBLE))), now);
+}
+
 fn log_refusal(node: &mut Node, log: &Logger, address: &str, refused: &PeerRefused, peer: Option<&Card>, now: u64) {
-    event(log, "peer_refused", address, &refused.text, Some(("reason", Value::text(refused.reason))), now);
+    event(
+        log,
+        Level::Warning,
+        "peer_refused",
+        address,
+        &refused.text,
+        Some(("reason", Value::text(refused.reason))),
+        now,
+    );
     if let (OTHER_CLUSTER, Some(peer)) = (refused.reason, peer) {
         node.met_other_cluster(&peer.hello);
     }
@@ -59,7 +77,7 @@ impl Peers {
         let slot = said.hello.slot;
         let is_live = |old: &Pair| old.ended().is_none() && old.channels[CONTROL].silent_beats < LIVE_BEATS;
         if self.pairs.get(&slot).is_some_and(|old| is_live(old) && old.card.run != said.run) {
-            return self.turn_away(node, place, now);
+            return self.turn_away(place, now);
         }
         let is_other = |it: &Channel| {
             let key = |card: &Card, pair| (card.hello.slot, card.run, pair);
@@ -67,7 +85,9 @@ impl Peers {
         };
         let other = self.loose.iter().position(is_other);
         let Some(other) = other.filter(|&other| self.loose[other].handshake.opening.channel != opening.channel) else {
-            other.into_iter().for_each(|other| self.loose[other].close(CONNECTED_AGAIN));
+            if let Some(other) = other {
+                self.loose[other].close(CONNECTED_AGAIN);
+            }
             let channel = &mut self.loose[place];
             channel.is_half = true;
             channel.deadline = (now + HANDSHAKE_NS, "the other connection of the pair is missing".into());
@@ -87,7 +107,7 @@ impl Peers {
         let (slot, own) = (pair.card.hello.slot, card(node, self.run, ANY_SLOT));
         if check_identity(node, &self.log, &own, &mut pair, now) {
             self.dialers.iter_mut().filter(|dialer| dialer.slot == slot).for_each(|dialer| dialer.reached());
-            event(&self.log, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
+            event(&self.log, Level::Info, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
             self.met_slots.insert(slot);
             self.warn_of_version_3(&pair, now);
             let presented = &pair.channels[CONTROL].handshake.own.hello;
@@ -115,11 +135,19 @@ impl Peers {
             "the node in slot {slot} {fact}. ticketingd has no protocol version 3, so such clients get no lock while \
              it leads; if you have any, run ticketing-server on all nodes"
         );
-        event(&self.log, "version_3_peer", pair.address(), &text, Some(("slot", Value::plain(slot))), now);
+        event(
+            &self.log,
+            Level::Warning,
+            "version_3_peer",
+            pair.address(),
+            &text,
+            Some(("slot", Value::plain(slot))),
+            now,
+        );
     }
 
     /// Handle a connection for a slot in which another process has just been heard.
-    fn turn_away(&mut self, node: &mut Node, place: usize, now: u64) {
+    fn turn_away(&mut self, place: usize, now: u64) {
         let to_majority_ns = self.to_majority_ns(self.slot);
         let channel = &mut self.loose[place];
         let (said, slot) = (channel.card(), channel.card().hello.slot);
@@ -133,7 +161,8 @@ impl Peers {
             old.measure(to_majority_ns);
             return channel.deadline = (now + u64::from(LIVE_BEATS) * BEAT_NS, DIAL_AGAIN.into());
         };
-        give_up(node, &self.log, channel, Trouble::Refused(PeerRefused::told("double", text)), now);
+        log_double(&self.log, &channel.address, &text, now);
+        refuse(channel, &PeerRefused::told(DOUBLE, text));
     }
 
     /// Record a peer's answer to a handshake or an echo. Return true if the peer is a copy. Nobody can tell the
@@ -143,7 +172,7 @@ impl Peers {
             return false;
         }
         let text = format!("{}; both are told to stop, so replace the node", two_processes(said));
-        event(&self.log, "peer_refused", address, &text, Some(("reason", Value::text("double"))), now);
+        log_double(&self.log, address, &text, now);
         let to = said.hello.node_id;
         let order = Message { sender: node.settings.node_id, to, term: COPIED_TERM, body: Body::Reverted };
         for waiting in self.loose.iter_mut().filter(|channel| channel.is_waiting(to)) {

@@ -119,12 +119,15 @@ pub struct Peers {
 }
 
 /// Log an event about the peer at `address`.
-fn event(log: &Logger, name: &'static str, address: &str, text: &str, field: Option<(&'static str, Value)>, now: u64) {
-    let level = match &field {
-        _ if name == "peer_up" => Level::Info,
-        Some(("reason", Value::Text(reason))) if reason == b"double" => Level::Error,
-        _ => Level::Warning,
-    };
+fn event(
+    log: &Logger,
+    level: Level,
+    name: &'static str,
+    address: &str,
+    text: &str,
+    field: Option<(&'static str, Value)>,
+    now: u64,
+) {
     log.limited(now, level, name, text, || [("peer", Value::text(address))].into_iter().chain(field).collect());
 }
 
@@ -281,7 +284,9 @@ impl Peers {
 
     /// Close the connections to a node. They are opened again automatically.
     pub fn disconnect(&mut self, node_id: u64, reason: &str) {
-        self.pair_of(node_id).into_iter().for_each(|pair| pair.end(reason));
+        if let Some(pair) = self.pair_of(node_id) {
+            pair.end(reason);
+        }
     }
 
     // Turns

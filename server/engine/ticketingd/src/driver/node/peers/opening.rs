@@ -61,7 +61,7 @@ impl Peers {
                 let Dialer { slot, address, .. } = &self.dialers[place];
                 match dialed {
                     Dialed::Warning(name, text) => {
-                        event(&self.log, name, address, &text, Some(("slot", Value::plain(slot))), now)
+                        event(&self.log, Level::Warning, name, address, &text, Some(("slot", Value::plain(slot))), now)
                     }
                     Dialed::Streams(streams, until_ns) => {
                         if let Err(why) = self.open_dialed(node, place, streams, until_ns, now) {
@@ -126,7 +126,15 @@ impl Peers {
             let channel = self.loose.remove(place);
             let is_logged = !channel.handshake.is_dialer() && channel.socket.has_spoken();
             if let Some(why) = channel.tls_failure.as_ref().filter(|_| is_logged) {
-                event(&self.log, "peer_refused", &channel.address, why, Some(("reason", Value::text("tls"))), now);
+                event(
+                    &self.log,
+                    Level::Warning,
+                    "peer_refused",
+                    &channel.address,
+                    why,
+                    Some(("reason", Value::text("tls"))),
+                    now,
+                );
             }
             self.dial_again(&channel, channel.was_refused, now);
         }
@@ -136,7 +144,7 @@ impl Peers {
     pub(super) fn pair_ended(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
         let PeerHello { node_id, slot, .. } = pair.card.hello;
         let why = pair.ended().unwrap_or_default();
-        event(&self.log, "peer_down", pair.address(), why, Some(("slot", Value::plain(slot))), now);
+        event(&self.log, Level::Warning, "peer_down", pair.address(), why, Some(("slot", Value::plain(slot))), now);
         node.peer_down(node_id);
         self.relays.peer_down(slot);
         self.unreadable = pair.unreadable.take().or(self.unreadable.take());
