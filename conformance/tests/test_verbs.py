@@ -4,6 +4,7 @@ A raw connection stands in for the client. The tests also use a proxy and a scri
 """
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from ticketing_conformance import runner
@@ -178,3 +179,30 @@ def test_an_open_that_runs_out_of_time_gets_further_attempts(monkeypatch, kind, 
     monkeypatch.setattr(Run, "_answer", lambda *_: Answer("err", {"kind": kind}))
     assert run("  open").verdict == "failed"
     assert len(calls) == expected
+
+
+@pytest.mark.parametrize(
+    ("start_ms", "steps", "attempts"),
+    [
+        (4_500, "await as=c -> ok elapsed_ms<=4000", NARROW_ATTEMPTS),
+        (4_500, "ping -> err", NARROW_ATTEMPTS),
+        (100, "await as=c -> err", 1),
+        (4_500, "await as=c\n  ping -> err", 1),
+    ],
+)
+def test_a_slow_start_of_a_detached_open_gets_further_attempts(
+    monkeypatch, start_ms, steps, attempts
+):
+    opens = []
+
+    def answer(_run, step, *_):
+        opens.extend([step] * (step.verb == "open"))
+        return Answer("ok", {})
+
+    clock = SimpleNamespace(monotonic=lambda: 0, monotonic_ns=lambda: len(opens) * start_ms * 10**6)
+    monkeypatch.setattr(runner, "time", clock)
+    monkeypatch.setattr(runner, "WHOLE_SCALE", 1)
+    monkeypatch.setattr(Run, "adapter", lambda *_: None)
+    monkeypatch.setattr(Run, "_answer", answer)
+    assert run(f"  open as=c detach=1\n  {steps}").verdict == "failed"
+    assert len(opens) == attempts

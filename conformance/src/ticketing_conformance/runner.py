@@ -86,7 +86,7 @@ class Outcome:
     is_broken: bool = False
     """Whether the test case could not be completed because a program crashed or hung."""
     ran_out_of_connect_time: bool = False
-    """Whether the failed step is an `open` that used up the protocol's fixed time to connect."""
+    """Whether the case failed during an `open` that had used up the fixed time to connect."""
     transcript: list[str] = field(default_factory=list)
     captures: list[Capture] = field(default_factory=list)
     adapter_log: list[str] = field(default_factory=list)
@@ -128,6 +128,8 @@ class Run:
         self._used: dict[str, Adapter] = {}
         self._environment: dict[str, str] = {}
         self._started: dict[str, int] = {}
+        self._opening: dict[str, int] = {}
+        """When each detached `open` began, until it has been awaited."""
         self._stopwatches: dict[str, int] = {}
         self._random = random.Random(case.id)
         self.outcome = Outcome()
@@ -167,6 +169,10 @@ class Run:
             self._finish()
         except FAILURES as error:
             self._fail(f"{self._case.path.name}:{error}", error)
+            self.outcome.ran_out_of_connect_time |= any(
+                _milliseconds(begun, time.monotonic_ns()) >= CLIENT_CONNECT_TIMEOUT_MS
+                for begun in self._opening.values()
+            )
         finally:
             self.outcome.captures = self._context.captures()
             self._clean_up()
@@ -221,20 +227,23 @@ class Run:
         if step.verb == "open":  # Starting the adapter's process is no part of the call's time.
             self.adapter(fill(step.adapter, variables))
         started = time.monotonic_ns()
+        name = str(values.get("as"))
         if values.get("detach") == 1:
-            self._started[str(values.get("as"))] = started
+            self._started[name] = started
+            if step.verb == "open":
+                self._opening[name] = started
         answer = self._answer(step, fill(step.adapter, variables), words, values)
         ended = time.monotonic_ns()
         self._say(step, answer)
         self._remember(values, answer)
-        begun = (
-            self._started.get(str(values.get("as")), started) if step.verb == "await" else started
-        )
+        begun = self._started.get(name, started) if step.verb == "await" else started
         times = {
             "took_ms": _milliseconds(started, ended),
             "elapsed_ms": _milliseconds(begun, ended),
         }
         self._compare(step, Answer(answer.status, {**answer.fields, **times}))
+        if step.verb == "await" and not _expects_pending(step):
+            self._opening.pop(name, None)
 
     def _answer(self, step: Step, adapter: str, words: list[str], values: dict[str, Any]) -> Answer:
         family = self._families.get(step.verb)
