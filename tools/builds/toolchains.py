@@ -109,6 +109,7 @@ TOOLS = (
     Tool("OpenSSL", "TLS of the C client", "/usr/include/openssl/ssl.h", ("libssl-dev",)),
     Tool("openssl", "checks the server's certificates", "openssl", ("openssl",)),
     Tool("clang", "C formatting, C sanitizers", "clang", ("clang", "clang-format")),
+    Tool("libFuzzer", "C client", "/usr/share/doc/libclang-rt-dev", ("libclang-rt-dev",)),
     Tool("clang-tidy", "C client", "clang-tidy", ("clang-tidy",)),
     Tool("Valgrind", "C client", "valgrind", ("valgrind",)),
     Tool("libabigail", "the API check of the C client", "abidiff", ("abigail-tools",)),
@@ -124,6 +125,7 @@ TOOLS = (
     Tool("tshark", "the Wireshark dissector", "tshark", ("tshark",)),
     Tool("Chromium", "the console in a browser", "chromium", ("chromium",)),
     Tool("ShellCheck", "the package's scripts", "shellcheck", ("shellcheck",)),
+    Tool("sudo", "ticketing run at a terminal", "sudo", ("sudo",)),
     Tool("zsh", "completion of ticketing", "zsh", ("zsh",)),
     Tool("fish", "completion of ticketing", "fish", ("fish",)),
     Tool("groff", "manual page of ticketing", "groff", ("groff-base",)),
@@ -222,7 +224,7 @@ def install_packages(packages: Sequence[str]) -> bool:
     """
     if not packages:
         return True
-    command = ["apt-get", "install", "-y", "-q", *packages]
+    command = ["apt-get", "install", "-y", "-q", "--no-install-recommends", *packages]
     if shutil.which("apt-get") is None:
         print(f"apt-get is not available; install the packages that provide {', '.join(packages)}")
         return False

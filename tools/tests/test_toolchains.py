@@ -52,7 +52,8 @@ def test_without_root_the_command_is_told(
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setattr("shutil.which", lambda program: f"/usr/bin/{program}")
     assert not toolchains.install_packages(["redis-server"])
-    assert "sudo apt-get install -y -q redis-server" in capsys.readouterr().out
+    command = "sudo apt-get install -y -q --no-install-recommends redis-server"
+    assert command in capsys.readouterr().out
 
 
 def test_a_command_needs_its_program(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
