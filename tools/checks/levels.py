@@ -11,6 +11,7 @@ from tools.builds.toolchains import PYTHONS
 from tools.checks import samples
 from tools.checks.parts import (
     CLIENTS,
+    ENGINE,
     ON_ARM64,
     ON_TICKETINGD,
     WORKSPACE,
@@ -21,6 +22,7 @@ from tools.checks.parts import (
     exit_hook,
     generated,
     harness,
+    plain_pytest,
     pytest,
     pytest_in_turn,
     released_clients,
@@ -48,6 +50,7 @@ TYPED = (
     "server/fuzz",
 )
 PROGRAMS = "server/tests/programs"
+SERVER_TESTS = f"server/tests --ignore={PROGRAMS}"
 QUICKSTARTS = "tools/tests/test_quickstarts.py"
 PACKAGE_TESTS = ("deploy/tests/test_package.py", "deploy/tests/test_package_backup.py")
 PACKAGE_SCRIPTS = ("build", "notices", "install", "postinst", "prerm", "postrm", "backup")
@@ -68,9 +71,13 @@ WITH_RUST, IN_TURN = ("--lockstep --engine=mixed", "--in-turn") if which("cargo"
 
 def tests() -> Iterator[Part]:
     """The unit, model and scenario tests of both servers and every client."""
-    yield from _python_packages("tests", "'not slow'")
+    # A short part that needs no build gives the first result.
+    yield plain_pytest("tests/spec", "spec/tests -m 'not slow'")
+    yield with_rust_node(pytest("tests/server", f"{SERVER_TESTS} -m 'not slow'"))
+    yield plain_pytest("tests/python", "clients/python/tests -m 'not slow'")
     line = f"cargo test {WORKSPACE} --locked --profile=checked -pticketing-table -pticketing-node"
-    yield run("tests/ticketingd", f"{line} -pticketingd", needs="cargo", has_tests=True)
+    crates = run("tests/ticketingd", f"{line} -pticketingd", needs="cargo", has_tests=True)
+    yield building(crates, ENGINE)
     yield from task_parts("tests")
 
 
@@ -95,8 +102,9 @@ def full() -> Iterator[Part]:
     cluster = f"{ON_TICKETINGD} --suite=cluster"
     yield alone(harness("cluster/ticketingd", f"{cluster} -n3 --dist=worksteal"))
     yield alone(harness("cluster/python", _cases(samples.CLUSTER_CASES_IN_PYTHON, 2)))
-    yield alone(harness("cluster/ticketingd-leads", f"{cluster} --leader=native --share=3/10"))
-    yield alone(harness("cluster/python-leads", f"{cluster} --leader=python --share=7/10"))
+    for name, leader in (("ticketingd", "native"), ("python", "python")):
+        cases = each("--case", samples.MIXED_CLUSTER_CASES[leader])
+        yield alone(harness(f"cluster/{name}-leads", f"{cluster} --leader={leader} {cases}"))
     # These mostly wait for timeouts, alerts and ticks, so they take more workers than slots.
     yield pytest("slow/runbooks", f"{IN_GROUPS} {' '.join(RUNBOOKS)}", workers=3 * CORES)
     frameworks = pytest("slow/integrations", f"{IN_GROUPS} integrations/tests", workers=3 * CORES)
@@ -110,7 +118,9 @@ def full() -> Iterator[Part]:
     yield building(pytest("slow/bench", "bench/tests"))
     yield pytest("slow/tools", f"tools/tests --ignore={QUICKSTARTS}")
     yield building(with_adapters(run("demo", "python -m tools.demo.languages")))
-    yield from _python_packages("slow", "slow")
+    yield with_rust_node(pytest("slow/server", f"{SERVER_TESTS} -m slow"))
+    yield pytest("slow/python", "clients/python/tests -m slow")
+    yield plain_pytest("slow/spec", "spec/tests -m slow")
     yield pytest("slow/conformance", "conformance/tests")
     no_installs = f"{IN_GROUPS} {each('--deselect', INSTALLS)}"
     yield pytest("slow/deploy", f"deploy/tests {each('--ignore', PACKAGE_TESTS)} {no_installs}")
@@ -221,12 +231,6 @@ def _servers() -> Iterator[Part]:
     yield pytest("programs/quick", f"{PROGRAMS} -m 'not slow'", workers=SLOTS)
     yield with_ticketingd(pytest_in_turn("deploy/package", " ".join(PACKAGE_TESTS)))
     yield server_suite("conformance/ticketingd", ON_TICKETINGD)
-
-
-def _python_packages(level: str, marks: str) -> Iterator[Part]:
-    yield with_rust_node(pytest(f"{level}/server", f"server/tests --ignore={PROGRAMS} -m {marks}"))
-    yield pytest(f"{level}/python", f"clients/python/tests -m {marks}")
-    yield pytest(f"{level}/spec", f"spec/tests -m {marks}")
 
 
 def _beside_releases(suffix: str, commits: Sequence[str]) -> Iterator[Part]:

@@ -17,6 +17,8 @@ from tools.builds.rust_modules import NODE, TABLE, folder_of
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 
 CLIENTS = frozenset(load_languages())
+ENGINE = "engine"
+"""The name of the servers' build folder, which cargo locks."""
 WORKSPACE = "--manifest-path=server/engine/Cargo.toml"
 _TICKETINGD = "server/engine/target/checked/ticketingd"
 ON_TICKETINGD = f"--daemon={_TICKETINGD}"
@@ -55,10 +57,15 @@ def generated(name: str, *lines: str, needs: str = "", slots: int = 1) -> Part:
     return replace(run(name, *lines, needs=needs, slots=slots), environment={"CI": "true"})
 
 
-def pytest(name: str, words: str, *, workers: int = CORES, slots: int = CORES) -> Part:
+def pytest(name: str, words: str, *, workers: int = CORES) -> Part:
     """Return a part that has ticketingd and the compiled table, if they can be built."""
+    return with_table(_offering_ticketingd(plain_pytest(name, words, workers=workers)))
+
+
+def plain_pytest(name: str, words: str, *, workers: int = CORES) -> Part:
+    """Return a part that waits for no build."""
     line = f"python {_PYTEST} -n{workers} --dist=worksteal {words}"
-    return with_table(_offering_ticketingd(run(name, line, slots=slots, has_tests=True)))
+    return run(name, line, slots=CORES, has_tests=True)
 
 
 def pytest_in_turn(name: str, words: str) -> Part:
@@ -140,9 +147,14 @@ def background(part: Part) -> Part:
     return replace(part, is_background=True)
 
 
-def building(part: Part, *languages: str) -> Part:
-    """Reserve the build folders of these clients, or of all."""
-    return replace(part, builds=frozenset(languages) or CLIENTS)
+def building(part: Part, *folders: str) -> Part:
+    """Reserve these build folders, or those of all clients."""
+    return replace(part, builds=frozenset(folders) or CLIENTS)
+
+
+def _after(part: Part, name: str, line: str, *folders: str) -> Part:
+    build = background(building(run(f"build/{name}", line), *folders))
+    return replace(part, first=(*part.first, build))
 
 
 def with_table(part: Part) -> Part:
@@ -152,7 +164,7 @@ def with_table(part: Part) -> Part:
 
 def with_adapters(part: Part) -> Part:
     """Build the clients' adapters first."""
-    return replace(part, first=(*part.first, command("python -m tools.builds.adapters")))
+    return _after(part, "adapters", "python -m tools.builds.adapters")
 
 
 def with_ticketingd(part: Part) -> Part:
@@ -163,16 +175,17 @@ def with_ticketingd(part: Part) -> Part:
 def _offering_ticketingd(part: Part) -> Part:
     if _lacks("cargo"):
         return part
-    build = command(f"cargo build {WORKSPACE} --locked --profile=checked -pticketingd")
+    line = f"cargo build {WORKSPACE} --locked --profile=checked -pticketingd"
+    part = _after(part, "ticketingd", line, ENGINE)
     # With this variable, no test asks cargo again, or waits for its lock.
     variables = {"TICKETINGD": os.environ.get("TICKETINGD") or str(ROOT / _TICKETINGD)}
-    return replace(part, first=(*part.first, build), environment={**part.environment, **variables})
+    return replace(part, environment={**part.environment, **variables})
 
 
 def with_arm64(part: Part) -> Part:
     """Build the arm64 package first, or skip the part without the tools for that."""
-    first = (*part.first, command("python -m tools.builds.arm64"))
-    return replace(part, first=first, missing=part.missing or arm64.lacks())
+    part = _after(part, "arm64", "python -m tools.builds.arm64", ENGINE)
+    return replace(part, missing=part.missing or arm64.lacks())
 
 
 def with_rust_node(part: Part) -> Part:
@@ -183,6 +196,6 @@ def with_rust_node(part: Part) -> Part:
 def _with_module(part: Part, module: str) -> Part:
     if _lacks("cargo"):
         return part
-    first = (*part.first, command(f"python -m tools.builds.rust_modules {module}"))
+    part = _after(part, module, f"python -m tools.builds.rust_modules {module}", ENGINE)
     paths = ":".join(filter(None, (part.environment.get("PYTHONPATH"), str(folder_of(module)))))
-    return replace(part, first=first, environment={**part.environment, "PYTHONPATH": paths})
+    return replace(part, environment={**part.environment, "PYTHONPATH": paths})

@@ -40,15 +40,15 @@ class Part:
     slots: int = 1
     """How much of the machine it takes. Only background parts run beside a part with `SLOTS`."""
     builds: frozenset[str] = frozenset()
-    """The clients whose build folders it uses. Two parts never use the same one at once."""
+    """The build folders that it uses. Two parts never use the same one at once."""
     has_tests: bool = False
     """Whether it fails if its reports have no test, which guards against a silent runner."""
     other_reports: str = ""
     """A pattern for the JUnit files that it writes outside `REPORTS`."""
     missing: str = ""
     """Why it can't run on this machine."""
-    first: Sequence[Command] = ()
-    """The builds that it shares with other parts. They run once, before any part."""
+    first: Sequence[Part] = ()
+    """The builds that it waits for. Each runs once, however many parts need it."""
     is_background: bool = False
     """Whether it only computes, and so can use the processor time that other parts leave."""
 
@@ -93,16 +93,17 @@ class Runner:
         self._is_interrupted = False
 
     def run(self, parts: Sequence[Part]) -> int:
-        """Run the shared builds, then the parts in order as far as there is room.
+        """Run the parts in order, as far as there is room and their builds are done.
 
-        Return the exit code. If a build fails, no part runs, because it would test an older build.
+        Return the exit code. If a build fails, its parts don't run: they would test older code.
         """
         self._logs.mkdir(parents=True, exist_ok=True)
         began = time.monotonic()
-        builds = dict.fromkeys(it for part in parts if not part.missing for it in part.first)
-        outcomes = self._run_all([Part("build", list(builds))] if builds else [])
-        if not any(outcome.failure for outcome in outcomes):
-            outcomes += self._run_all(list(parts))
+        builds = {it.name: it for part in parts if not part.missing for it in part.first}
+        if builds:
+            names = ", ".join(name.removeprefix("build/") for name in builds)
+            print(f"building {names}; a first build takes minutes", flush=True)
+        outcomes = self._run_all([*builds.values(), *parts])
         failed = [outcome for outcome in outcomes if outcome.failure]
         for outcome in failed:
             print(f"\n=== {outcome.part.name}: {outcome.failure}")
@@ -121,11 +122,13 @@ class Runner:
         running: dict[Future[Outcome], Part] = {}
         with ThreadPoolExecutor(SLOTS + CORES) as threads:
             try:
-                while waiting or running:
-                    for part in list(waiting):
-                        if fits(part, list(running.values())):
-                            waiting.remove(part)
-                            running[threads.submit(self._run_part, part)] = part
+                while True:
+                    passed = {outcome.part.name for outcome in outcomes if not outcome.failure}
+                    for part in startable(waiting, list(running.values()), passed):
+                        waiting.remove(part)
+                        running[threads.submit(self._run_part, part)] = part
+                    if not running:
+                        break
                     for done in wait(running, return_when=FIRST_COMPLETED).done:
                         del running[done]
                         outcomes.append(done.result())
@@ -135,6 +138,8 @@ class Runner:
                 for process in list(self._processes):
                     os.killpg(process.pid, signal.SIGINT)
                 raise
+        if waiting:
+            print(f"not run, because a build failed: {', '.join(part.name for part in waiting)}")
         return outcomes
 
     def _log_of(self, part: Part) -> Path:
@@ -202,6 +207,18 @@ class Runner:
 def _reports_of(part: Part, folder: Path) -> list[Path]:
     found = [path for suffix in ("xml", "go", "cargo") for path in folder.glob(f"*.{suffix}")]
     return [*found, *(ROOT.glob(part.other_reports) if part.other_reports else [])]
+
+
+def startable(waiting: Sequence[Part], running: Sequence[Part], passed: set[str]) -> list[Part]:
+    """Return the parts to start now. `passed` has the names of those that have succeeded."""
+    chosen: list[Part] = []
+    for part in waiting:
+        if part.missing or all(build.name in passed for build in part.first):
+            if fits(part, [*running, *chosen]):
+                chosen.append(part)
+        elif part.slots == SLOTS:
+            break  # If later parts overtook this one, it would find no room until they had all run.
+    return chosen
 
 
 def fits(part: Part, running: Sequence[Part]) -> bool:

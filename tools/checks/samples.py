@@ -36,13 +36,31 @@ CLUSTER_CASES_IN_PYTHON = (
     *CI_CLUSTER_CASES,
     "cluster/a-frozen-leader",
     "cluster/a-leader-that-loses-the-lead",
+    "cluster/a-restricted-secret-on-each-leader",
     "cluster/a-wiped-leader-comes-back",
     "cluster/all-killed-at-once",
+    "cluster/five-nodes",
     "cluster/leader-cut-from-the-others",
     "cluster/leader-on-a-full-disk",
     "cluster/one-semaphore-over-kills",
     "cluster/only-a-follower-is-reachable",
+    "cluster/rolling-restart",
     "cluster/tls-everywhere",
     "cluster/version-3-*",
 )
 """At least one from each file of cases, and all that ticketingd can't run."""
+MIXED_CLUSTER_CASES = {
+    "native": (
+        "cluster/a-frozen-leader",
+        "cluster/a-wait-that-ends-while-held-back",
+        "cluster/killed-at-random-moments",
+        "cluster/references-over-a-kill",
+    ),
+    "python": (
+        "cluster/a-leader-that-loses-the-lead",
+        "cluster/clients-cut-from-the-leader",
+        "cluster/leases-after-a-change-of-the-lead",
+        "cluster/shared-counter-over-kills",
+    ),
+}
+"""The cases for a cluster of both servers, by the kind of node that leads first."""

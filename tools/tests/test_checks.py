@@ -18,8 +18,8 @@ from tools.checks import __main__ as checks
 from tools.checks.__main__ import is_named
 from tools.checks.levels import parts_of
 from tools.checks.reports import count, readable
-from tools.checks.runner import CORES, REPORTS, SLOTS, Part, Runner, fits
-from tools.checks.samples import CLUSTER_CASES_IN_PYTHON
+from tools.checks.runner import CORES, REPORTS, SLOTS, Part, Runner, fits, startable
+from tools.checks.samples import CLUSTER_CASES_IN_PYTHON, MIXED_CLUSTER_CASES
 from tools.checks.tasks import task_parts
 
 PASSED = "<testcase/>"
@@ -182,15 +182,42 @@ def test_a_shared_build_runs_once_and_first(tmp_path):
     def noting(word):
         return [("sh", "-c", f"echo {word} >> {tmp_path}/order")]
 
-    parts = [Part(it, noting("part"), first=noting("build"), is_background=True) for it in "ab"]
-    parts.append(Part("skipped", [], first=noting("other"), missing="a tool"))
+    build = Part("build/it", noting("build"))
+    parts = [Part(it, noting("part"), first=[build], is_background=True) for it in "ab"]
+    parts.append(Part("skipped", [], first=[Part("other", noting("other"))], missing="a tool"))
     assert Runner(tmp_path, "level").run(parts) == 0
     assert (tmp_path / "order").read_text().split() == ["build", "part", "part"]
 
 
-def test_no_part_passes_with_an_outdated_build(tmp_path):
-    assert Runner(tmp_path, "level").run([Part("a", [reporting(PASSED)], first=[("false",)])]) == 1
-    assert (tmp_path / "level.total").read_text() == "0 1 0\n"
+def test_a_failed_build_stops_only_the_parts_that_need_it(tmp_path, capsys):
+    needy = Part("a", [reporting(PASSED * 2)], first=[Part("build/it", [["false"]])])
+    assert Runner(tmp_path, "level").run([needy, Part("b", [reporting(PASSED)])]) == 1
+    assert (tmp_path / "level.total").read_text() == "1 1 0\n"
+    printed = capsys.readouterr().out
+    assert printed.startswith("building it;")
+    assert "not run, because a build failed: a\n" in printed
+
+
+def test_the_first_tests_run_during_the_builds():
+    parts = parts_of("tests")
+    builds = [build for part in parts for build in part.first]
+    assert startable(parts, builds[:1], set())[0].name == "tests/spec"
+
+
+def test_no_part_overtakes_one_that_needs_the_whole_machine_during_its_build():
+    build = Part("build/it", [], is_background=True)
+    needy, free = Part("needy", [], first=[build]), Part("free", [])
+    alone = Part("alone", [], first=[build], slots=SLOTS)
+    assert startable([needy, free], [build], set()) == [free]
+    assert startable([alone, free], [build], set()) == []
+    assert startable([alone, free], [], {"build/it"}) == [alone]
+
+
+def test_the_samples_name_cases_that_exist():
+    files = ROOT.glob("conformance/cases/cluster/*.case")
+    known = [case.id for file in files for case in load_cases(file)]
+    for sample in (CLUSTER_CASES_IN_PYTHON, *MIXED_CLUSTER_CASES.values()):
+        assert all(any(matches_case(name, it) for it in known) for name in sample)
 
 
 def test_background_parts_have_their_own_room_and_a_low_priority(tmp_path):
