@@ -83,7 +83,8 @@ def test_a_link_from_the_released_page_gives_the_same_setup(
         text = re.compile(
             r'(?<=:)\d+\.\d+\.\d+\b(?!\.)| +TICKETING_DATA_DIR: "/var/lib/\S+/data"\n'
         )
-        checks = re.compile(r"(?m)^(ExecStartPre=.*|ExecReload=.*|RuntimeDirectory.*)\n")
+        corrected = "ExecStartPre=|ExecReload=|RuntimeDirectory|SystemCallErrorNumber="
+        checks = re.compile(rf"(?m)^({corrected}).*\n")
         others = ["install", "install-root", "backup", "shell", "admin"]
         if "mode=memory&platform=systemd" in answers:
             # The package now has ticketingd's unit, and puts the program on the PATH.
