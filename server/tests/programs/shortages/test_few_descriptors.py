@@ -183,6 +183,9 @@ def test_a_follower_catches_up_once_the_leader_can_open_its_log(
     follower.kill()
     with flooder(leader) as client:
         client.execute(FILLER * 40)
+    # A leader that can't finish its next log file would step down.
+    spare = tmp_path / str(slot) / "spare"
+    eventually(lambda: spare.exists() and spare.stat().st_size == 16 << 20, "the next log file")
     # Otherwise, the other follower could take over, and serve the entries.
     cluster.kill(slot - 2)
     with injected(leader.pid, OPENS, "error=EMFILE"):
