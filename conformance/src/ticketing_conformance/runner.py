@@ -14,11 +14,11 @@ from typing import Any
 
 from ticketing_server.protocol.constants_gen import CLIENT_CONNECT_TIMEOUT_MS
 from ticketing_server.testing import ServerBroken
-from ticketing_spec.codec import Malformed
 
 from ticketing_conformance.adapters.languages import AdapterPool, Language
 from ticketing_conformance.adapters.process import Adapter, AdapterBroken, Answer
 from ticketing_conformance.adapters.values import BadLine, Value, as_list
+from ticketing_conformance.capture_checks import check_captures
 from ticketing_conformance.peers.certificates import certificates
 from ticketing_conformance.peers.server_pool import ServerPool
 from ticketing_conformance.script.cases import Case, Step, expand_values
@@ -37,7 +37,6 @@ from ticketing_conformance.script.expressions import (
     mismatch,
     value_of,
 )
-from ticketing_conformance.streams import Fields, cut, read_piece
 from ticketing_conformance.time_scale import TIME_SCALE, WHOLE_SCALE
 from ticketing_conformance.verbs.cluster import ClusterVerbs
 from ticketing_conformance.verbs.file import FileVerbs
@@ -74,7 +73,6 @@ BROKEN = (RunBroken, AdapterBroken, ServerBroken, OSError)
 An OSError means that a server can't be reached.
 """
 FAILURES = (StepFailed, BadExpression, BadLine, *BROKEN)
-VERSION5_FRAMES = ("acquire_limited", "inspect")
 TRANSCRIPT_LINES_MAX = 5_000
 
 
@@ -462,28 +460,6 @@ def _as_text(value: Any) -> str:
 
 def _milliseconds(start_ns: int, end_ns: int) -> int:
     return (end_ns - start_ns) // 1_000_000
-
-
-def check_captures(captures: list[Capture]) -> None:
-    """Raise StepFailed if a client sent anything that violates the protocol."""
-    for capture in captures:
-        if not capture.framed:
-            continue
-        pieces, rest = cut("client", capture.connection.up.whole())
-        where = f"connection {capture.connection.number} of {capture.name}"
-        hello: Fields = {}
-        for number, piece in enumerate(pieces):
-            try:
-                name, fields = read_piece("client", number, piece)
-            except Malformed as error:
-                raise StepFailed(f"{where}: the client sent {piece.hex()}: {error}") from None
-            if (name == "hello") != (number == 0):
-                raise StepFailed(f"{where}: frame {number + 1} of the client is {name}")
-            hello = hello or fields
-            if name in VERSION5_FRAMES and hello["version"] == 4:
-                raise StepFailed(f"{where}: the client sent {name} after a version 4 hello")
-        if rest and capture.connection.up.ended == "eof":
-            raise StepFailed(f"{where}: the client's stream ends with half a frame: {rest.hex()}")
 
 
 def run_case(
