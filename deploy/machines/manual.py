@@ -20,13 +20,18 @@ HELD = 75
 """The exit code of `ticketing` for a key that somebody holds."""
 
 
-def blocks(section: str, clone: Path = ROOT) -> list[str]:
-    """Return the commands of a section, such as `server.md#memory`, without its subsections'."""
+def text_of(section: str, clone: Path = ROOT) -> str:
+    """Return a section, such as `server.md#memory`, without its subsections."""
     page, _, anchor = section.partition("#")
     (path,) = (*clone.glob(f"docs/{page}"), *clone.glob(f"docs/operate/{page}"))
     _, *parts = re.split(r"(?m)^##+ (.*)", f"## \n{path.read_text()}")
     anchors = [re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in parts[::2]]
-    return re.findall(r"(?ms)^```sh\n(.*?)^```$", parts[1::2][anchors.index(anchor)])
+    return parts[1::2][anchors.index(anchor)]
+
+
+def blocks(section: str, clone: Path = ROOT) -> list[str]:
+    """Return the commands of a section."""
+    return re.findall(r"(?ms)^```sh\n(.*?)^```$", text_of(section, clone))
 
 
 def steps_in(name: str) -> list[str]:

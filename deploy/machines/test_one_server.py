@@ -16,6 +16,7 @@ from manual import (
     first_lock,
     install_package,
     prepare_server,
+    text_of,
 )
 
 from tools.builds import released
@@ -116,7 +117,8 @@ def test_the_archive_has_the_same_unit_and_steps_and_a_lost_disk_spares_the_back
     said = machine.run("ticketingd admin status --address made-up.localhost:1", code=3)
     assert "ignores /etc/nsswitch.conf" in said
 
-    edit(machine, admin_listen="127.0.0.1:5229,unix:/run/ticketing/admin")
+    (socket,) = re.findall("`(unix:.*?)`", text_of("backup.md#special-cases-of-the-timer"))
+    edit(machine, admin_listen=f"127.0.0.1:5229,{socket}")
     machine.run(f"sed -i '/^TICKETING_TLS_/{{p;s/_TLS/_ADMIN_TLS/}}' {SETTINGS}")
     machine.run("systemctl restart ticketing")
     assert back_up() - after

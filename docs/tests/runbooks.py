@@ -31,6 +31,7 @@ PAGES = (
 NEED_SYSTEMD = {
     "nodes.md#use-another-data-directory",
     "backup.md#back-up-every-hour",
+    "backup.md#special-cases-of-the-timer",
     "upgrade.md#switch-to-the-packages-unit",
 }
 """The sections that `deploy/machines` follows instead, because they need real systemd."""

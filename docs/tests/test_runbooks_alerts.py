@@ -165,7 +165,7 @@ def test_a_transfer_gets_around_a_blocked_leader(
         assert f"{leader.name}:5225" in reader.saw(warning)
     else:
         assert not is_granted(site)
-        reader.understands("client_returns", "client_relayed", "ticketing_relayed_connections")
+        reader.understands("client_returns")
 
     (transfer,) = reader.blocks(f"{PAGE}#clients-cant-reach-the-leader")
     reader.run(transfer, leader)

@@ -125,6 +125,27 @@ def test_a_backup_goes_through_pipes(site: Site, reader: Reader) -> None:
     reader.run(block, server, code=3)
 
 
+@follows("backup.md#if-the-node-is-not-up-to-date")
+def test_a_node_without_a_leader_warns_and_after_a_restart_refuses(
+    site: Site, reader: Reader
+) -> None:
+    hosts = site.cluster()
+    site.take("held")
+    survivor = site.leader()
+    for host in hosts:
+        if host is not survivor:
+            host.crash()
+    eventually(lambda: "\nticketing_raft_is_leader 0" in survivor.get("/metrics"), "it steps down")
+    (block,) = reader.blocks("backup.md#take-a-backup")
+    assert "warning" in reader.run(block, survivor)
+    restore = "restore --snapshot backup.snap --data-dir trial --slot 0"
+    assert "restored: 1 tickets" in survivor.admin(restore)
+
+    survivor.run("rm backup.snap; systemctl restart ticketing")
+    assert "caught up" in reader.run(block, survivor, code=6)
+    assert not (survivor.home / "backup.snap").exists()
+
+
 def test_the_pause_of_a_single_server_is_shortened(site: Site, reader: Reader) -> None:
     server = site.single()
     token = site.take("held")

@@ -14,6 +14,7 @@ from tools.builds.environments import ROOT
 
 pytestmark = pytest.mark.slow
 CLUSTER_SECRET = "secrets.md#the-cluster-secret"
+SECRET_FILES = ("secrets.md#secret-files", "secrets.md#unusual-secrets")
 AUTHORITY = "tls.md#replacing-the-authority"
 ACCEPTED = "tls.md#which-certificates-work"
 LOCKING_OUT = "tls.md#locking-a-client-out"
@@ -133,10 +134,10 @@ def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reade
 
 
 @on_both_servers
-@follows("secrets.md", "secrets.md#secret-files", "secrets.md#keys-per-team")
+@follows("secrets.md", *SECRET_FILES, "secrets.md#keys-per-team")
 def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
-    (secrets,) = map(reader.use, reader.blocks("secrets.md#secret-files"))
+    secrets = "".join(reader.use(*reader.blocks(section)) for section in SECRET_FILES)
     (access,) = map(reader.use, reader.blocks("secrets.md#keys-per-team"))
     unnamed = office.run(reader.saw("ticketingd secret"))
     (server.folder / "etc/ticketing/secret").write_text(f"{secrets}{unnamed}")
@@ -250,6 +251,22 @@ def test_certificates_from_openssl_serve_nodes_and_clients(site: Site, reader: R
     site.office.run("mv ca.key server.* certs; cp ca.pem certs")
     site.cluster()
     site.take()
+
+
+@follows("tls.md#certificates-from-other-tools")
+def test_a_renewal_without_client_authentication_is_not_loaded(site: Site, reader: Reader) -> None:
+    a, _, _ = site.cluster()
+    working = site.office.run("cat certs/server.pem")
+    (block,) = reader.blocks("tls.md#with-openssl")
+    # The block's first command would replace the authority.
+    renew = block[block.index("openssl req -newkey") :].replace(", clientAuth", "")
+    site.office.run(f"cd certs\n{renew}")
+    for name in ("certs/server.pem", "certs/server.key"):
+        site.office.copy(name, a)
+    a.attempt(reader.blocks("tls.md#renewing-the-certificate")[1])
+    eventually(lambda: re.search("reload_failed.*lacks clientAuth", a.log), "a refusal")
+    assert working in site.office.attempt("openssl s_client -connect a.example:5227").stdout
+    reader.saw(a.log)
 
 
 @follows(ACCEPTED)
