@@ -162,6 +162,7 @@ TOOLS = (
     from_conda("MySQL", "the fencing recipes", "mysqld", "mysql-server=9"),
     unpacked("the alert rules", "promtool", "prometheus"),
     unpacked("the alerts on real nodes", "prometheus", "prometheus"),
+    Tool("curl", "the runbooks", "curl", ("curl",)),
     Tool("ping", "the troubleshooting page's MTU test", "ping", ("iputils-ping",)),
     Tool(
         "TypeScript and Kaitai",
