@@ -6,11 +6,15 @@ from collections.abc import Iterator
 from importlib import import_module
 
 import pytest
+from hypothesis import HealthCheck, settings
 from ticketing_server.table.python.fast_path import FastTable
 
 # gRPC reads this package's environment variables when it is imported.
 import_module("ticketing_server.admin")
 pytest.register_assert_rewrite("tests.programs")
+# Outside CI, Hypothesis would fail a test for being slow, as any test is on a busy machine.
+settings.register_profile("untimed", settings.default, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("untimed")
 
 
 @pytest.fixture(scope="module", params=["fast", "no_fast_path"])

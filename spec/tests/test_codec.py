@@ -6,7 +6,7 @@ import hashlib
 import hmac
 
 import pytest
-from hypothesis import given
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from ticketing_spec import load_spec, load_version
 from ticketing_spec.codec import (
@@ -180,6 +180,11 @@ def _frames() -> st.SearchStrategy[tuple[Spec, Frame, dict[str, object]]]:
     return st.sampled_from(pairs).flatmap(with_fields)
 
 
+# Outside CI, Hypothesis would fail a test for being slow, as any test is on a busy machine.
+untimed = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
+
+
+@untimed
 @given(_frames())
 def test_what_is_encoded_decodes_to_the_same(case: tuple[Spec, Frame, dict[str, object]]) -> None:
     spec, frame, fields = case
@@ -189,6 +194,7 @@ def test_what_is_encoded_decodes_to_the_same(case: tuple[Spec, Frame, dict[str, 
     assert low + 3 <= len(wire) <= high + 3
 
 
+@untimed
 @given(st.sampled_from(["client", "server"]), st.binary(max_size=300))
 def test_any_bytes_decode_to_what_encodes_to_them_or_are_malformed(
     direction: str, data: bytes
@@ -205,6 +211,7 @@ def test_any_bytes_decode_to_what_encodes_to_them_or_are_malformed(
     assert encode(SPEC, direction, name, fields) == data
 
 
+@untimed
 @given(st.lists(st.sampled_from(BY_HAND[1:7]), max_size=6), st.integers(0, 300))
 def test_a_stream_is_cut_into_whole_frames(
     rows: list[tuple[str, str, dict, str]], cut: int

@@ -65,7 +65,7 @@ def read(data: bytes, step: int, bytes_max: int = frames.FRAME_BYTES_MAX) -> lis
     return [f for at in range(0, len(data), step) for f in reader.feed(data[at : at + step])]
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=150)
 @given(st.lists(messages, min_size=1, max_size=5), st.integers(1, 200))
 def test_messages_come_out_as_they_went_in(sent: list[frames.PeerMessage], step: int) -> None:
     got = read(b"".join(map(encode, sent)), step)
@@ -82,7 +82,7 @@ def test_the_begin_of_a_snapshot_comes_out_as_it_went_in() -> None:
         assert decode(kind, body, SENDER, TO) == Incoming(message, 2**33)
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=150)
 @given(messages, st.data())
 def test_a_flipped_bit_is_never_taken(message: frames.PeerMessage, data: st.DataObject) -> None:
     sent = bytearray(encode(message))
@@ -96,7 +96,7 @@ def test_a_flipped_bit_is_never_taken(message: frames.PeerMessage, data: st.Data
     assert got == []
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=100)
 @given(st.integers(0, 30), st.binary(max_size=100))
 def test_any_body_is_a_message_or_refused(kind: int, body: bytes) -> None:
     try:

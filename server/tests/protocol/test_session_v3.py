@@ -173,7 +173,7 @@ def test_an_id_that_comes_twice_is_two_owners() -> None:
     assert [name for name, _ in replies(session.render(frames))] == ["timed_out", "granted"]
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(st.lists(st.integers(0, 400), max_size=8))
 def test_requests_at_every_split(cuts: list[int]) -> None:
     data = b"".join(

@@ -77,7 +77,7 @@ WORK = (DEFAULT_WORK, DEFAULT_WORK, 1, 9, 30)
 work to later batches."""
 STEPS = (MS, 1, MS, 29 * MS, 40 * MS, 70 * MS, 400 * MS, 4_000 * MS)
 SETTINGS = settings(
-    max_examples=100, stateful_step_count=60, deadline=None, suppress_health_check=list(HealthCheck)
+    max_examples=100, stateful_step_count=60, suppress_health_check=list(HealthCheck)
 )
 
 

@@ -166,7 +166,7 @@ def test_another_version_is_refused() -> None:
         PythonTable.load(b"\3" + image[1:])
 
 
-@settings(max_examples=600, deadline=None)
+@settings(max_examples=600)
 @given(st.data())
 def test_damage_is_refused_or_gives_another_canonical_image(data: st.DataObject) -> None:
     """Corrupted table data is either rejected or survives a round trip unchanged.
