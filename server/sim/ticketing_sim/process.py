@@ -64,7 +64,7 @@ class Process:
         self.schedule.at(when_ns, f"{self.name} {name}", self._in_life, self.life, call, arguments)
 
     def _in_life(self, life: int, call: Callable[..., None], arguments: tuple[Any, ...]) -> None:
-        if life != self.life:
+        if life != self.life or not self.is_alive:
             return
         if self.is_suspended:
             self._waiting.append((call, arguments))

@@ -15,6 +15,7 @@ from threading import Thread
 from typing import TextIO
 
 from ticketing_sim.difference import Difference
+from ticketing_sim.disk import Crashed
 from ticketing_sim.schedule import Broken
 from ticketing_sim.seeds import KEPT
 from ticketing_sim.variant import KINDS, PYTHON_ONLY, Variant
@@ -85,7 +86,7 @@ def play(
     world = World(seed, seconds, trace, variant)
     try:
         world.run()
-    except Exception as error:
+    except (Exception, Crashed) as error:
         failure = f"{type(error).__name__}: {error}"
         if trace is not None:
             trace.write("".join(traceback.format_exception(error)))

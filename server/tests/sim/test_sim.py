@@ -16,6 +16,7 @@ from ticketing_sim import seeds
 from ticketing_sim.__main__ import main
 from ticketing_sim.beliefs import Belief, Beliefs
 from ticketing_sim.bugs import Bug, load_bugs
+from ticketing_sim.disk import Crashed
 from ticketing_sim.process import Process
 from ticketing_sim.runs import (
     NOT_IN_RUST,
@@ -184,6 +185,27 @@ def test_a_write_that_was_held_up_comes_before_what_arrived_meanwhile(seed: int)
     process.resume()
     schedule.run(SECOND)
     assert done == ["write", *(f"read {number}" for number in range(9)), "last"]
+
+
+def test_a_dead_process_runs_no_call_that_was_scheduled_after_its_death() -> None:
+    schedule = Schedule()
+    process = Process("p", schedule, Clock(schedule, Random(0)), Random(0))
+    done: list[str] = []
+    process.later(MS, "call", done.append, "alive")
+    schedule.run(SECOND)
+    process.die()
+    process.later(MS, "call", done.append, "dead")
+    schedule.run(2 * SECOND)
+    assert done == ["alive"]
+
+
+def test_an_unhandled_power_cut_fails_only_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
+    def run(_: World) -> None:
+        raise Crashed
+
+    monkeypatch.setattr(World, "run", run)
+    outcome = play(2)
+    assert (outcome.seed, outcome.is_crash) == (2, True)
 
 
 def test_clocks_differ_and_are_turned_back_exactly() -> None:
