@@ -13,7 +13,9 @@ from ticketing_server.table.python.fast_path import FastTable
 import_module("ticketing_server.admin")
 pytest.register_assert_rewrite("tests.programs")
 # Outside CI, Hypothesis would fail a test for being slow, as any test is on a busy machine.
-settings.register_profile("untimed", settings.default, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("untimed")
 
 
