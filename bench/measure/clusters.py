@@ -184,6 +184,9 @@ def etcd_leader(address: str, addresses: list[str], ca: Path | None = None) -> i
 def _etcd_call(address: str, name: str, ca: Path | None) -> dict[str, object]:
     request = urllib.request.Request(f"{_scheme(ca)}{address}/v3/{name}", b"{}", method="POST")
     context = ssl.create_default_context(cafile=ca) if ca else None
-    with urllib.request.urlopen(request, timeout=2.0, context=context) as reply:
+    without_proxy = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+    )
+    with without_proxy.open(request, timeout=2.0) as reply:
         answer: dict[str, object] = json.load(reply)
     return answer

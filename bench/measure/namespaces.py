@@ -123,7 +123,8 @@ class Ticketing(Nodes):
 
     def _get(self, slot: int, page: str) -> str:
         url = f"http://{self.hosts[slot]}:{HTTP_PORT}/{page}"
-        with urllib.request.urlopen(url, timeout=2) as reply:
+        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with without_proxy.open(url, timeout=2) as reply:
             return str(reply.read(), "utf-8")
 
 

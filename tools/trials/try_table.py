@@ -10,7 +10,6 @@ import json
 import re
 import subprocess
 import sys
-import urllib.request
 
 
 def main() -> int:
@@ -22,8 +21,7 @@ def main() -> int:
     for setting in ("auto", "python"):
         engine = expected if setting == "auto" else "python"
         with ServerProcess(engine=setting) as server:
-            with urllib.request.urlopen(f"{server.http_url}/status", timeout=10) as answer:
-                running = json.load(answer)["engine"]
+            running = json.loads(server.get("/status"))["engine"]
             with ticketing.sync.connect(server.url) as client, client.acquire("a key") as ticket:
                 print(f"--engine {setting}: {running}, token {ticket.token}")
             if running != engine or f"{engine}: " not in server.log:

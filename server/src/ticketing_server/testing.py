@@ -125,7 +125,8 @@ class _TestServer:
 
     def get(self, path: str, timeout_s: float = 10.0) -> str:
         """Fetch a page from the server over HTTP, raising OSError if the request fails."""
-        with urllib.request.urlopen(self.http_url + path, timeout=timeout_s) as answer:
+        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with without_proxy.open(self.http_url + path, timeout=timeout_s) as answer:
             return str(answer.read(), "utf-8")
 
 

@@ -27,11 +27,16 @@ class OverGrpc:
         self._pems = pems
         self._metadata = (bearer(target.secret),) if target.secret else ()
         where = str(target.address)
+        options: list[tuple[str, int | str]] = []
+        if target.address.is_loopback:
+            # A proxy would connect to its own machine, and would see a secret that has no TLS.
+            options.append(("grpc.enable_http_proxy", 0))
         if pems is not None:
-            options = (("grpc.ssl_target_name_override", target.name),) if target.name else ()
+            if target.name:
+                options.append(("grpc.ssl_target_name_override", target.name))
             self._channel = grpc.secure_channel(where, _credentials(pems), options)
         else:
-            self._channel = grpc.insecure_channel(where)
+            self._channel = grpc.insecure_channel(where, options)
 
     def close(self) -> None:
         """Close the connection."""
