@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import logging
 import os
-import shutil
 import sys
 from pathlib import Path
 
@@ -16,6 +15,7 @@ import nox
 sys.path.insert(0, str(Path(__file__).parent))
 from tools.builds.environments import development, releasing, serving
 from tools.builds.rust_modules import NODE, TABLE, built
+from tools.builds.versions import lacks
 
 nox.needs_version = ">=2024.4"
 nox.options.default_venv_backend = "none"
@@ -59,6 +59,19 @@ def demo(session: nox.Session) -> None:
 def cluster_demo(session: nox.Session) -> None:
     """Show that waiters keep their places when a leader is killed. `-- --help` lists options."""
     run(session, "-m", "tools.demo.failover", *session.posargs)
+
+
+@nox.session
+def dev(session: nox.Session) -> None:
+    """Make the development environment, which pytest, an IDE and the clients' own tests use."""
+    activate = os.path.relpath(development().bin / "activate")
+    session.log(f"To use the environment in this shell: . {activate}")
+
+
+@nox.session
+def constraints(session: nox.Session) -> None:
+    """Pin the newest versions of the Python tools. `-- -P NAME` upgrades or adds only one."""
+    session.run(sys.executable, "-m", "tools.builds.constraints", *session.posargs, log=False)
 
 
 @nox.session
@@ -147,7 +160,8 @@ def search(session: nox.Session) -> None:
 @nox.session
 def fuzz(session: nox.Session) -> None:
     """Fuzz every parser. `-- --help` lists the options, such as `--seconds` and `--only`."""
-    run(session, "-m", "ticketing_fuzz", *session.posargs, checks=True, folder="server/fuzz")
+    development(fuzzing=True)
+    run(session, "-m", "ticketing_fuzz", *session.posargs, folder="server/fuzz")
 
 
 @nox.session
@@ -174,7 +188,7 @@ def lint(session: nox.Session) -> None:
     if "--fix" in session.posargs:
         run(session, "-m", "ruff", "check", "--fix", "--exit-zero", ".", checks=True)
         run(session, "-m", "ruff", "format", ".")
-        if shutil.which("cargo"):
+        if not lacks("cargo"):
             manifest = "--manifest-path=server/engine/Cargo.toml"
             session.run("cargo", "fmt", manifest, "--all", external=True)
     words = [word for word in session.posargs if word != "--fix"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from pathlib import Path
 
@@ -10,6 +9,8 @@ import pytest
 from measure import cluster_figures, clusters, herd_figure, host, load, steady_figures
 from measure.figure import Plan, p50_ms
 from measure.servers import BenchError
+
+from tools.builds.versions import lacks
 
 
 def test_memory_is_no_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -29,7 +30,7 @@ def test_a_cluster_is_loaded_through_its_leader(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.skipif(shutil.which("go") is None, reason="no Go: https://go.dev/dl")
+@pytest.mark.skipif(bool(lacks("go")), reason=lacks("go"))
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "TLS"])
 @pytest.mark.usefixtures("built")
 def test_both_clusters_are_loaded_through_their_go_clients(tls: bool, tmp_path: Path) -> None:
@@ -51,7 +52,7 @@ def test_a_steady_run_holds_other_locks_and_reports_the_largest_node(tmp_path: P
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.skipif(shutil.which("go") is None, reason="no Go: https://go.dev/dl")
+@pytest.mark.skipif(bool(lacks("go")), reason=lacks("go"))
 def test_a_herd_is_timed_until_a_new_leader_has_confirmed_its_tickets(tmp_path: Path) -> None:
     times = herd_figure.fail_over(Plan(sys.executable, 1, 1, tmp_path), "", clients=20)
     assert 0 < times["half_s"] <= times["last_s"]

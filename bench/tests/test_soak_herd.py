@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import time
 from datetime import UTC, datetime
 
@@ -11,6 +10,7 @@ import pytest
 from ticketing_server.testing import running_cluster
 
 from bench.soak import herd
+from tools.builds.versions import lacks
 
 
 def test_a_simulated_client_keeps_its_first_loss() -> None:
@@ -24,7 +24,7 @@ def test_a_simulated_client_keeps_its_first_loss() -> None:
     assert f"herd/7: lease_over at {loss['time']}" in herd.describe_losses([loss])
 
 
-@pytest.mark.skipif(shutil.which("go") is None, reason="no Go: https://go.dev/dl")
+@pytest.mark.skipif(bool(lacks("go")), reason=lacks("go"))
 def test_go_clients_report_each_loss() -> None:
     began = datetime.now(UTC)
     with (

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import platform
-import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
 
 from tools.builds.toolchains import MACHINE_TOOLS, missing
+from tools.builds.versions import lacks
 from tools.machines.machine import Machine, new_debian, resumed, with_docker
 from tools.machines.network import ADDRESSES, Office, private_network
 
@@ -21,8 +21,8 @@ def pytest_collection_finish() -> None:
         pytest.exit("the machines need root, on Linux on x86-64", 2)
     if names := [tool.name for tool in missing(MACHINE_TOOLS)]:
         pytest.exit(f"missing: {', '.join(names)}; run ./nox -s toolchains -- machines", 2)
-    if shutil.which("cargo") is None:
-        pytest.exit("cargo is missing: https://rustup.rs", 2)
+    if reason := lacks("cargo"):
+        pytest.exit(reason, 2)
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Iterator
 
 import pytest
@@ -44,7 +45,8 @@ def placed(plane: ControlPlane, name: str, zones: str, *values: str) -> list[str
             *(volume_of(machine) | {"metadata": {"name": f"{machine}-{it}"}} for it in range(3)),
         )
     options = " ".join(f"--set '{it}'" for it in (f"nodeSelector.pool={name}", *values))
-    plane.run(f"helm install ticketing {ROOT}/deploy/helm -n {name} --create-namespace {options}")
+    chart = shlex.quote(str(ROOT / "deploy/helm"))
+    plane.run(f"helm install ticketing {chart} -n {name} --create-namespace {options}")
 
     def machines() -> list[str]:
         pods = json.loads(plane.attempt(f"kubectl -n {name} get pods -o json").stdout)["items"]

@@ -35,6 +35,8 @@ from containers import (
 from ticketing_server import __version__, certificates
 from ticketing_server.testing import ServerProcess
 
+from tools.builds.versions import lacks
+
 SECRETS = {
     "TICKETING_SECRET": "what-the-clients-of-a-test-know",
     "TICKETING_CLUSTER_SECRET": "what-the-nodes-of-a-test-know",
@@ -131,8 +133,8 @@ def test_the_build_stage_has_every_member_of_the_rust_workspace() -> None:
 @pytest.mark.slow
 def test_the_build_stage_installs_the_compiled_table(tmp_path: Path) -> None:
     """Run the stage's commands with this machine's Python and Rust, in a temporary root."""
-    if shutil.which("cargo") is None:
-        pytest.skip("cargo is missing: https://rustup.rs")
+    if reason := lacks("cargo"):
+        pytest.skip(reason)
     text = (DEPLOY / "Dockerfile").read_text().replace("\\\n", " ")
     stage = text.partition(" AS build\n")[2].partition("\nFROM ")[0]
     stage = re.sub(r"(?<=[ \"])/(source|opt)\b", rf"{tmp_path}/\1", stage)

@@ -17,6 +17,7 @@ from cryptography import x509
 from form import Form, Pasted, shell
 from ticketing_server.testing import free_ports
 
+from tools.builds.versions import lacks
 from tools.trials.quickstart import fresh_clone, new_user
 
 pytestmark = pytest.mark.slow
@@ -56,8 +57,8 @@ def with_python(tmp_path: Path) -> Home:
 
 @pytest.fixture
 def with_cargo(tmp_path: Path) -> Home:
-    if shutil.which("cargo") is None:
-        pytest.skip("cargo is missing: https://rustup.rs")
+    if reason := lacks("cargo"):
+        pytest.skip(reason)
     # rustup's own programs would look for a toolchain in the new home.
     root = Path(subprocess.check_output(["rustc", "--print=sysroot"], text=True).strip())
     return new_home(tmp_path, *C_COMPILER, cargo=root / "bin/cargo", rustc=root / "bin/rustc")

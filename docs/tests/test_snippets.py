@@ -21,6 +21,7 @@ from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import ServerProcess
 
 from tools.builds.environments import ROOT
+from tools.builds.versions import lacks
 from tools.site.markdown import read, repository_files
 from tools.trials import quickstart
 
@@ -53,12 +54,12 @@ def test_commands_and_yaml_are_well_formed(page: str) -> None:
 
 def takes_a_lock(start: str, folder: Path, environment: dict[str, str]) -> bool:
     """Start a server with a script, and return whether it grants a lock."""
-    lock = f"{BIN}/ticketing run k -- echo held"
+    lock = f"{shlex.quote(str(BIN))}/ticketing run k -- echo held"
     return quickstart.run([start, lock], folder, environment).endswith("held\n")
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(shutil.which("cargo") is None, reason="cargo is not installed")
+@pytest.mark.skipif(bool(lacks("cargo")), reason=lacks("cargo"))
 def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     (python,) = blocks("server/README.md", "sh")
     (table,) = blocks("server/engine/README.md", "sh")
@@ -81,7 +82,8 @@ def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
 @pytest.mark.skipif(shutil.which("man") is None, reason="man is not installed")
 def test_the_completions_and_the_manual_page_load(tmp_path: Path) -> None:
     (block,) = [one for one in blocks("docs/shell.md", "sh") if "man -l" in one]
-    install = f"python -m venv .venv; .venv/bin/pip install --quiet {ROOT}/clients/python"
+    client = shlex.quote(str(ROOT / "clients/python"))
+    install = f"python -m venv .venv; .venv/bin/pip install --quiet {client}"
     printed = shell(f"{install}\n{block}complete -p ticketing", tmp_path)
     assert "TICKETING(1)" in printed
     assert printed.endswith(" ticketing\n")

@@ -15,6 +15,8 @@ from ticketing_spec.generate import REPOSITORY
 from ticketing_spec.model import SPEC_DIR
 from ticketing_spec.own_tools import put_on_path
 
+from tools.builds.versions import lacks
+
 put_on_path()
 SPEC = load_spec()
 PATHS = {t.language: REPOSITORY / t.path for t in TARGETS}
@@ -22,10 +24,9 @@ TSC = SPEC_DIR / "tools" / "node_modules" / ".bin" / "tsc"
 
 
 def tool(name: str, package: str = "") -> str:
-    found = shutil.which(name)
-    if found is None:
-        pytest.skip(f"{name} is not installed{package}")
-    return found
+    if reason := lacks(name):
+        pytest.skip(reason + package)
+    return shutil.which(name)
 
 
 def run(command: list[str], cwd: Path) -> str:

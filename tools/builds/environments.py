@@ -14,12 +14,18 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from tools.builds.versions import lacks
+
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / ".nox"
 ENGINE = ROOT / "server" / "engine"
 TABLE_SOURCES = [
     ENGINE / name for name in ("Cargo.toml", "Cargo.lock", "pyproject.toml", "python", "table")
 ]
+CONSTRAINTS = ROOT / "tools" / "constraints.txt"
+_UNPINNED = (
+    "the versions in tools/constraints.txt can't be installed, so the ranges are used instead"
+)
 _FOR_RELEASES = ROOT / "tools" / "requirements-release.txt"
 _NOT_SOURCE = {"__pycache__", "target"}
 
@@ -31,34 +37,50 @@ class Environment:
     name: str
 
     @property
+    def folder(self) -> Path:
+        return WORK / self.name
+
+    @property
     def bin(self) -> Path:
-        return WORK / self.name / ("Scripts" if os.name == "nt" else "bin")
+        return self.folder / ("Scripts" if os.name == "nt" else "bin")
 
     def variables(self) -> dict[str, str]:
         """Return the variables that activate it."""
         return {
-            "VIRTUAL_ENV": str(self.bin.parent),
+            "VIRTUAL_ENV": str(self.folder),
             "PATH": os.pathsep.join([str(self.bin), os.environ.get("PATH", os.defpath)]),
         }
 
     def pip(self, *words: str) -> None:
-        """Run pip, after creating the environment if necessary."""
-        if not shutil.which("python", path=self.bin):
-            subprocess.run([sys.executable, "-m", "venv", "--clear", self.bin.parent], check=True)
+        """Run pip in the environment, which `install` has created."""
         pip = [str(self.bin / "python"), "-m", "pip", "--quiet", "--disable-pip-version-check"]
         subprocess.run([*pip, *words], cwd=ROOT, check=True)
 
     def install(self, what: str, words: Sequence[str], inputs: Iterable[Path]) -> None:
-        """Run `pip install`, unless `inputs` are as they were when `what` was last installed."""
-        stamp = self.bin.parent / "installed" / what
-        wanted = digest(inputs) + " ".join(words)
-        has_python = shutil.which("python", path=self.bin)
-        if has_python and stamp.exists() and stamp.read_text() == wanted:
+        """Run `pip install`, unless `inputs` are as they were when `what` was last installed.
+
+        The environment is made anew if it has moved, or if its first installation didn't finish.
+        """
+        made_in = self.folder / "made-in"
+        if not (shutil.which("python", path=self.bin) and _holds(made_in, str(self.folder))):
+            subprocess.run([sys.executable, "-m", "venv", "--clear", self.folder], check=True)
+        stamp = self.folder / "installed" / what
+        wanted = digest([*inputs, CONSTRAINTS]) + " ".join(words)
+        if _holds(stamp, wanted):
             return
         print(f"installing {what} in .nox/{self.name} …", flush=True)
-        self.pip("install", *words)
+        try:
+            self.pip("install", f"--constraint={CONSTRAINTS}", *words)
+        except subprocess.CalledProcessError:
+            print(_UNPINNED, flush=True)
+            self.pip("install", *words)
         stamp.parent.mkdir(exist_ok=True)
-        stamp.write_text(wanted)
+        stamp.write_bytes(os.fsencode(wanted))
+        made_in.write_bytes(os.fsencode(self.folder))
+
+
+def _holds(file: Path, text: str) -> bool:
+    return file.exists() and file.read_bytes() == os.fsencode(text)
 
 
 DEV = Environment("dev")
@@ -78,14 +100,19 @@ def digest(inputs: Iterable[Path]) -> str:
     return found.hexdigest()[:16]
 
 
-def development(*, checks: bool = False, frameworks: bool = False) -> Environment:
+def development(
+    *, checks: bool = False, frameworks: bool = False, fuzzing: bool = False
+) -> Environment:
     """Return the environment for tests.
 
-    `checks` adds the tools for slower checks, and `frameworks` what `integrations/tests` runs.
+    `checks` adds the tools for slower checks, `frameworks` what `integrations/tests` runs, and
+    `fuzzing` the fuzzer.
     """
     projects = ("spec", "server", "clients/python", "conformance")
     manifests = [ROOT / project / "pyproject.toml" for project in projects] + [_FOR_RELEASES]
-    for what in ["tests"] + ["checks"] * checks + ["frameworks"] * frameworks:
+    for what in (
+        ["tests"] + ["checks"] * checks + ["frameworks"] * frameworks + ["fuzzing"] * fuzzing
+    ):
         listing = ROOT / "tools" / f"requirements-{what}.txt"
         DEV.install(f"the tools for {what}", ["-r", str(listing)], [listing, *manifests])
     return DEV
@@ -110,7 +137,7 @@ def serving() -> Environment:
         wheel = None
     if wheel:
         SERVE.install("the compiled lock table", ["--force-reinstall", str(wheel)], [wheel])
-    elif (stamp := SERVE.bin.parent / "installed" / "the compiled lock table").exists():
+    elif (stamp := SERVE.folder / "installed" / "the compiled lock table").exists():
         SERVE.pip("uninstall", "--yes", "ticketing-engine")  # It was built from other sources.
         stamp.unlink()
     return SERVE
@@ -120,7 +147,8 @@ def _table_wheel() -> Path | None:
     """Return a wheel of the compiled lock table, or None if building it needs the missing cargo."""
     folder = WORK / "table" / digest(TABLE_SOURCES)
     if not any(folder.glob("*.whl")):
-        if not shutil.which("cargo"):
+        if reason := lacks("cargo"):
+            print(f"the compiled lock table is left out: {reason}", flush=True)
             return None
         print("building the compiled lock table with cargo (once, about a minute) …", flush=True)
         shutil.rmtree(folder.parent, ignore_errors=True)

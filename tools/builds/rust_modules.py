@@ -13,6 +13,7 @@ from pathlib import Path
 
 from server.sim.ticketing_sim.rust_build import NODE, SUFFIX, TABLE, build
 from tools.builds.environments import DEV, ENGINE, WORK
+from tools.builds.versions import lacks
 
 __all__ = ["NODE", "TABLE", "built", "folder_of"]
 
@@ -24,8 +25,8 @@ def folder_of(module: str, profile: str = "checked") -> Path:
 
 def built(module: str, profile: str = "checked") -> Path | None:
     """Build a module, and return its folder, or None without cargo."""
-    if not shutil.which("cargo"):
-        print(f"the module {module} is left out: cargo is not installed", flush=True)
+    if reason := lacks("cargo"):
+        print(f"the module {module} is left out: {reason}", flush=True)
         return None
     python = shutil.which("python", path=DEV.bin) or sys.executable
     library = build(module, ENGINE, python, f"--profile={profile}")

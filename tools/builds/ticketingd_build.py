@@ -8,6 +8,7 @@ import subprocess
 from functools import cache
 
 from tools.builds.environments import ENGINE
+from tools.builds.versions import lacks
 
 
 @cache
@@ -17,8 +18,8 @@ def ticketingd_path() -> str:
         if (found := shutil.which(given)) is None:
             raise FileNotFoundError(f"TICKETINGD must be a program (got {given!r})")
         return os.path.abspath(found)
-    if shutil.which("cargo") is None:
-        raise SystemExit("building ticketingd needs cargo: https://rustup.rs")
+    if reason := lacks("cargo"):
+        raise SystemExit(f"ticketingd can't be built: {reason}; see https://rustup.rs")
     build = ["cargo", "build", "--locked", "--profile=checked", "-pticketingd"]
     subprocess.run([*build, "--target-dir=target"], cwd=ENGINE, check=True)
     return str(ENGINE / "target" / "checked" / "ticketingd")

@@ -8,9 +8,10 @@ import sys
 from collections.abc import Sequence
 
 from ticketing_conformance.share import names_in, share_of
+from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.builds.environments import WORK
-from tools.checks.levels import LEVELS, parts_of
+from tools.checks.levels import LEVELS, LIMIT_MINUTES, parts_of
 from tools.checks.runner import Part, Runner
 
 SLOW_LEVELS = ("ci", "full", "before-release")
@@ -18,7 +19,7 @@ SLOW_LEVELS = ("ci", "full", "before-release")
 
 def is_named(part: Part, names: Sequence[str]) -> bool:
     """Return whether `--only` selects a part: `slow/go` goes by that name, `slow` and `go`."""
-    return any(name == part.name or name in part.name.split("/") for name in names)
+    return any(f"/{name}/" in f"/{part.name}/" for name in names)
 
 
 def parts_beyond(parts: Sequence[Part]) -> list[Part]:
@@ -62,7 +63,8 @@ def main(arguments: list[str]) -> int:
         return 0
     # Otherwise each of a thousand servers and each worker would compile its modules again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    return Runner(WORK / "logs", options.level).run(parts)
+    limit_s = 60 * LIMIT_MINUTES["full" if options.share else options.level] * TIME_SCALE
+    return Runner(WORK / "logs", options.level, limit_s).run(parts)
 
 
 if __name__ == "__main__":

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from shutil import which
 
 from tools.builds.environments import ROOT
 from tools.builds.released import COMMITS
 from tools.builds.toolchains import PYTHONS
+from tools.builds.versions import lacks
 from tools.checks import samples
 from tools.checks.parts import (
     CLIENTS,
@@ -20,6 +20,7 @@ from tools.checks.parts import (
     building,
     each,
     exit_hook,
+    fast_pytest,
     generated,
     harness,
     plain_pytest,
@@ -51,6 +52,15 @@ TYPED = (
 )
 PROGRAMS = "server/tests/programs"
 SERVER_TESTS = f"server/tests --ignore={PROGRAMS}"
+WITHOUT_RUST = [
+    *(f"server/tests/{name}" for name in ("fuzz", "peers", "protocol")),
+    *(
+        f"server/tests/table/{it.name}"
+        for it in sorted(ROOT.glob("server/tests/table/test_*.py"))
+        if it.name != "test_lock_table_sharing.py"
+    ),
+]
+"""The server's tests that use neither the compiled table nor the Rust node."""
 QUICKSTARTS = "tools/tests/test_quickstarts.py"
 PACKAGE_TESTS = ("deploy/tests/test_package.py", "deploy/tests/test_package_backup.py")
 PACKAGE_SCRIPTS = ("build", "notices", "install", "postinst", "prerm", "postrm", "backup")
@@ -66,15 +76,17 @@ IN_GROUPS = "--dist=loadgroup --no-loadscope-reorder"
 """Hands out the tests in order, and keeps those that share a database or a build on one worker."""
 CLIENT_SUITES = each("--suite", ("behaviour", "faults", "hostile"))
 TSC = "spec/tools/node_modules/.bin/tsc"
-WITH_RUST, IN_TURN = ("--lockstep --engine=mixed", "--in-turn") if which("cargo") else ("", "")
+WITH_RUST, IN_TURN = ("", "") if lacks("cargo") else ("--lockstep --engine=mixed", "--in-turn")
 
 
 def tests() -> Iterator[Part]:
     """The unit, model and scenario tests of both servers and every client."""
     # A short part that needs no build gives the first result.
-    yield plain_pytest("tests/spec", "spec/tests -m 'not slow'")
-    yield with_rust_node(pytest("tests/server", f"{SERVER_TESTS} -m 'not slow'"))
-    yield plain_pytest("tests/python", "clients/python/tests -m 'not slow'")
+    yield fast_pytest("tests/spec", "spec/tests")
+    yield fast_pytest("tests/server/plain", " ".join(WITHOUT_RUST))
+    others = f"{SERVER_TESTS} {each('--ignore', WITHOUT_RUST)}"
+    yield with_rust_node(with_table(fast_pytest("tests/server/with-rust", others)))
+    yield fast_pytest("tests/python", "clients/python/tests")
     line = f"cargo test {WORKSPACE} --locked --profile=checked -pticketing-table -pticketing-node"
     crates = run("tests/ticketingd", f"{line} -pticketingd", needs="cargo", has_tests=True)
     yield building(crates, ENGINE)
@@ -89,6 +101,9 @@ def ci() -> Iterator[Part]:
     yield with_table(server_suite("conformance/compiled"))
     yield harness("conformance/share", f"{ON_TICKETINGD} {_cases(samples.CI_CLIENT_CASES, CORES)}")
     yield sweep("sweep/few", each("--case", samples.CI_SWEEP_CASES))
+    yield plain_pytest(
+        "tools/quick", "tools/tests/test_hangs.py tools/tests/test_other_machines.py"
+    )
     yield from _sources()
     yield with_table(sim("sim/few", f"--seeds=8 {WITH_RUST}"))
     yield sim("sim/few-in-rust", *samples.CI_RUST_SEEDS, needs="cargo")
@@ -161,7 +176,7 @@ def bugs() -> Iterator[Part]:
     yield sim("sim/bugs-in-lockstep", "--bugs --lockstep", needs="cargo")
     yield sim("sim/bugs-in-rust", "--bugs --node=native", needs="cargo")
     yield search("search/bugs", "--bugs")
-    yield run("fuzz", "python -m ticketing_fuzz", imports="server/fuzz", slots=CORES)
+    yield run("fuzz", "./nox -s fuzz", slots=CORES)
     yield from task_parts("fuzz")
     # Running these needs cargo-fuzz, so they are only compiled.
     crates = ("server/engine/ticketingd", "clients/rust")
@@ -201,7 +216,7 @@ def lint() -> Iterator[Part]:
         "kubernetes-validate --strict deploy/kubernetes.yaml deploy/kubernetes-admin.yaml",
     )
     scripts = " ".join(f"deploy/package/{name}" for name in PACKAGE_SCRIPTS)
-    yield run("lint/shell", f"shellcheck {scripts}", needs="shellcheck")
+    yield run("lint/shell", f"shellcheck nox {scripts}", needs="shellcheck")
     yield run("lint/workflows", "actionlint", needs="actionlint")
     form = ("python -m tools.generate.deploy_page", f"{TSC} --project docs/deploy")
     yield generated("lint/form", *form, needs=str(ROOT / TSC))
@@ -244,6 +259,8 @@ LEVELS = {
     level.__name__.replace("_", "-"): level
     for level in (tests, lint, packages, ci, full, bugs, before_release, machines)
 }
+LIMIT_MINUTES = dict.fromkeys(LEVELS, 180) | {"tests": 30, "lint": 60, "ci": 60}
+"""How long one part of a level may take. Only a part that hangs should come near this."""
 
 
 def parts_of(level: str) -> list[Part]:

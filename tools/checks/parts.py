@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import os
 import shlex
-import shutil
 import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from ticketing_conformance.adapters.languages import load_languages
+from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.builds import arm64
 from tools.builds.environments import ROOT
 from tools.builds.rust_modules import NODE, TABLE, folder_of
+from tools.builds.versions import lacks
 from tools.checks.runner import CORES, REPORTS, SLOTS, Command, Part
 
 CLIENTS = frozenset(load_languages())
@@ -24,7 +25,9 @@ _TICKETINGD = "server/engine/target/checked/ticketingd"
 ON_TICKETINGD = f"--daemon={_TICKETINGD}"
 ON_ARM64 = f"--daemon={arm64.EMULATED.relative_to(ROOT)}"
 _COMPATIBILITY = "python -m tools.trials.compatibility"
-_PYTEST = f"-m pytest -q -rfEs --junitxml={REPORTS}/pytest.xml"
+_SUSPECT_S = 300 * TIME_SCALE
+"""After this time in one test, pytest prints where the test is waiting."""
+_PYTEST = f"-m pytest -q -rfEs --junitxml={REPORTS}/pytest.xml -o faulthandler_timeout={_SUSPECT_S}"
 
 
 def command(line: str) -> Command:
@@ -38,17 +41,13 @@ def each(flag: str, values: Iterable[str]) -> str:
     return " ".join(f"{flag}={value}" for value in values)
 
 
-def _lacks(program: str) -> str:
-    return "" if shutil.which(program) else f"{program} is not installed"
-
-
 def run(
     name: str, *lines: str, needs: str = "", imports: str = "", slots: int = 1,
     has_tests: bool = False,
 ) -> Part:  # fmt: skip
     """Return a part that is skipped without the program `needs`. `imports` is a folder."""
     variables = {"PYTHONPATH": imports} if imports else {}
-    commands, missing = [*map(command, lines)], needs and _lacks(needs)
+    commands, missing = [*map(command, lines)], needs and lacks(needs)
     return Part(name, commands, variables, slots, has_tests=has_tests, missing=missing)
 
 
@@ -66,6 +65,11 @@ def plain_pytest(name: str, words: str, *, workers: int = CORES) -> Part:
     """Return a part that waits for no build."""
     line = f"python {_PYTEST} -n{workers} --dist=worksteal {words}"
     return run(name, line, slots=CORES, has_tests=True)
+
+
+def fast_pytest(name: str, words: str) -> Part:
+    """Return a part without the slow tests. A test that hangs fails, and the others go on."""
+    return plain_pytest(name, f"{words} -m 'not slow' -o faulthandler_exit_on_timeout=true")
 
 
 def pytest_in_turn(name: str, words: str) -> Part:
@@ -89,7 +93,7 @@ def harness(name: str, words: str = "") -> Part:
 def server_suite(name: str, words: str = "") -> Part:
     """Return a part that runs the suite without clients, against a server that cargo builds."""
     part = _reporting(name, [f"python -m ticketing_conformance --suite=server -n{SLOTS} {words}"])
-    return replace(part, slots=1, missing=_lacks("cargo"))
+    return replace(part, slots=1, missing=lacks("cargo"))
 
 
 def released_clients(name: str, commits: Sequence[str], words: str = "") -> Part:
@@ -130,7 +134,7 @@ def exit_hook(program: str) -> Part:
     return run(
         f"exit-hook/{program}",
         f"{program} -m venv --clear .nox/{program}",
-        f"{own} -m pip install --quiet 'pytest>=8,<10' --editable=server --editable=clients/python",
+        f"{own} -m pip install --quiet 'pytest>=9,<10' --editable=server --editable=clients/python",
         f"{own} {_PYTEST} clients/python/tests/test_exit.py",
         needs=program,
         has_tests=True,
@@ -169,11 +173,11 @@ def with_adapters(part: Part) -> Part:
 
 def with_ticketingd(part: Part) -> Part:
     """Build ticketingd first, or skip the part without cargo."""
-    return replace(_offering_ticketingd(part), missing=_lacks("cargo"))
+    return replace(_offering_ticketingd(part), missing=lacks("cargo"))
 
 
 def _offering_ticketingd(part: Part) -> Part:
-    if _lacks("cargo"):
+    if lacks("cargo"):
         return part
     line = f"cargo build {WORKSPACE} --locked --profile=checked -pticketingd"
     part = _after(part, "ticketingd", line, ENGINE)
@@ -194,7 +198,7 @@ def with_rust_node(part: Part) -> Part:
 
 
 def _with_module(part: Part, module: str) -> Part:
-    if _lacks("cargo"):
+    if lacks("cargo"):
         return part
     part = _after(part, module, f"python -m tools.builds.rust_modules {module}", ENGINE)
     paths = ":".join(filter(None, (part.environment.get("PYTHONPATH"), str(folder_of(module)))))

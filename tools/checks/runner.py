@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import shutil
@@ -17,6 +18,7 @@ from pathlib import Path
 from ticketing_server.driver.environment import clean_environment
 
 from tools.builds.environments import ROOT
+from tools.checks.hangs import Processes, Watchdog
 from tools.checks.reports import OUTCOMES, count, readable, stream_suffix, summary
 
 CORES = min(os.cpu_count() or 1, 8)
@@ -84,9 +86,11 @@ class Runner:
     """Runs parts, and keeps the output and the reports of each in `logs`.
 
     The file `LEVEL.total` there gets the numbers of passed, failed and skipped tests.
+    A part fails if it runs for `limit_s`, not counting the time in which it compiles.
     """
 
-    def __init__(self, logs: Path, level: str) -> None:
+    def __init__(self, logs: Path, level: str, limit_s: float = math.inf) -> None:
+        self._limit_s = limit_s
         self._logs = logs
         self._total = logs / f"{level}.total"
         self._processes: set[subprocess.Popen[bytes]] = set()
@@ -156,17 +160,20 @@ class Runner:
             outdated.unlink()
         failure, cpu_seconds = "", 0.0
         tests: Counter[str] = Counter()
-        try:
-            for number, command in enumerate(() if part.missing else part.commands):
-                code, used = self._run_command(command, part, folder / str(number))
-                cpu_seconds += used
-                tests["skipped"] += code == SKIPPED_EXIT
-                if code not in (0, SKIPPED_EXIT):
-                    failure = f"`{' '.join(command)}` ended with {code}"
-                    break
-            tests += count(_reports_of(part, folder))
-        except (OSError, ValueError) as error:
-            failure = failure or str(error)
+        processes = Processes()
+        with Watchdog(processes, self._limit_s) as watchdog:
+            try:
+                for number, command in enumerate(() if part.missing else part.commands):
+                    code, used = self._run_command(command, part, folder / str(number), processes)
+                    cpu_seconds += used
+                    tests["skipped"] += code == SKIPPED_EXIT
+                    if watchdog.failure or code not in (0, SKIPPED_EXIT):
+                        failure = watchdog.failure or f"`{' '.join(command)}` ended with {code}"
+                        processes.end()
+                        break
+                tests += count(_reports_of(part, folder))
+            except (OSError, ValueError) as error:
+                failure = failure or str(error)
         if not failure and tests["failed"]:
             failure = "it reported failed tests"
         if part.has_tests and not (failure or part.missing or tests.total()):
@@ -174,7 +181,9 @@ class Runner:
         output = log.read_text(encoding="utf-8", errors="replace")
         return Outcome(part, failure, output, time.monotonic() - began, cpu_seconds, tests)
 
-    def _run_command(self, command: Command, part: Part, stem: Path) -> tuple[int, float]:
+    def _run_command(
+        self, command: Command, part: Part, stem: Path, processes: Processes
+    ) -> tuple[int, float]:
         """Return a command's exit code and CPU time. A streamed report is named `stem`."""
         if self._is_interrupted:
             raise InterruptedError("interrupted")
@@ -189,7 +198,7 @@ class Runner:
             process = subprocess.Popen(
                 ["nice", "-n15", *words] if part.is_background else words,
                 cwd=ROOT,
-                env={**clean_environment(), **variables},
+                env={**clean_environment(), **variables, processes.marker: "1"},
                 stdin=subprocess.DEVNULL,
                 stdout=stdout,
                 stderr=output,

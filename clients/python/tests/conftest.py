@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ClusterProcesses, ServerThread
 
 from tools.builds.ticketingd_build import ticketingd_path
+from tools.builds.versions import lacks
 
 # Add the adapter to the import path. The tests need its codec, which can encode and decode every
 # frame type.
@@ -57,8 +57,8 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ClusterP
     """A cluster that isn't started yet. A test runs once with each server."""
     with closing(ClusterProcesses(tmp_path)) as made:
         if request.param == "ticketingd":
-            if shutil.which("cargo") is None:
-                pytest.skip("cargo is missing: https://rustup.rs")
+            if reason := lacks("cargo"):
+                pytest.skip(reason)
             for node in made.nodes:
                 node.program = [ticketingd_path()]
         yield made

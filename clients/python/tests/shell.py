@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import pty
 import re
@@ -9,9 +10,11 @@ import select
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import ticketing.sync
 from conftest import LONG
@@ -20,7 +23,16 @@ from ticketing_conformance.polling import eventually
 from ticketing_server.driver.environment import clean_environment
 
 COMMAND = (sys.executable, "-m", "ticketing._cli")
-TICKETING = " ".join(COMMAND)
+
+# Tests type these paths inside several levels of quotes, so they go through links with plain names.
+_LINKS = tempfile.TemporaryDirectory()
+atexit.register(_LINKS.cleanup)
+TESTS = Path(_LINKS.name, "tests")
+TESTS.symlink_to(Path(__file__).parent)
+PYTHON = Path(_LINKS.name, "python", *Path(sys.executable).parts[-2:])
+PYTHON.parents[1].symlink_to(Path(sys.executable).parents[1])
+TICKETING = f"{PYTHON} -m ticketing._cli"
+
 CTRL_C, CTRL_D, CTRL_Z = "\x03", "\x04", "\x1a"
 
 # Restore the default signal handlers. These signals are ignored if the tests were started in the
@@ -142,7 +154,7 @@ class Screen:
     def close(self) -> None:
         """Hang up, as if the terminal window had been closed."""
         os.close(self._terminal)
-        os.waitpid(self._program, 0)
+        eventually(lambda: os.waitpid(self._program, os.WNOHANG)[0], "the terminal's program ends")
 
 
 def open_bash(url: str) -> Screen:

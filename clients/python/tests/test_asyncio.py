@@ -192,17 +192,17 @@ def test_clients_leave_nothing_behind(server: ServerThread) -> None:
     async def main() -> None:
         loop = asyncio.get_running_loop()
         await use()
-        threads, descriptors = threading.active_count(), len(os.listdir("/proc/self/fd"))
+        threads, descriptors = threading.active_count(), len(os.listdir("/dev/fd"))
         for _ in range(50):
             await use()
         assert asyncio.all_tasks() == {asyncio.current_task()}
         assert threading.active_count() == threads
         # The server runs in this process too, and may take a moment to close its sockets.
         for _ in range(2000):
-            if len(os.listdir("/proc/self/fd")) <= descriptors:
+            if len(os.listdir("/dev/fd")) <= descriptors:
                 break
             await asyncio.sleep(0.01)
-        assert len(os.listdir("/proc/self/fd")) <= descriptors
+        assert len(os.listdir("/dev/fd")) <= descriptors
         timers = [t for t in loop._scheduled if not t.cancelled()]  # type: ignore[attr-defined]
         assert len(timers) <= 1  # this test's own timeout
 
@@ -384,7 +384,7 @@ def test_only_the_event_loop_uses_a_socket_that_it_was_given(server: ServerThrea
         events: asyncio.Queue[ticketing.Event] = asyncio.Queue()
         async with (
             ticketing.connect(server.url, on_event=events.put_nowait) as client,
-            client.acquire("k", lease=UNIT, auto_extend=True),
+            client.acquire("k", lease=6 * UNIT, auto_extend=True),
         ):
             kinds = [(await events.get()).kind for _ in range(3)]
         assert kinds == ["connected", "granted", "extended"]

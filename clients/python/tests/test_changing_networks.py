@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 import socket
 import ssl
-import sys
 import warnings
 from pathlib import Path
 from typing import Any
@@ -20,7 +19,7 @@ from ticketing_server.testing import Certificates, ServerThread, free_ports, mak
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
+@pytest.mark.needs_loopback_range
 def test_the_first_address_of_a_name_is_frozen(monkeypatch: pytest.MonkeyPatch) -> None:
     """REQ-CONNECT-ADDRESSES: it accepts connections, but never greets."""
     (port,) = free_ports(1)

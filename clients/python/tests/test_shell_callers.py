@@ -16,7 +16,17 @@ from pathlib import Path
 import pytest
 import ticketing
 from conftest import assert_empty
-from shell import CTRL_C, TICKETING, Screen, environment, is_group_alive, open_bash, started
+from shell import (
+    CTRL_C,
+    PYTHON,
+    TESTS,
+    TICKETING,
+    Screen,
+    environment,
+    is_group_alive,
+    open_bash,
+    started,
+)
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
@@ -30,7 +40,7 @@ def needs(*programs: str) -> pytest.MarkDecorator:
 pytestmark = [needs("bash"), pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
 needs_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 RUN = f"{TICKETING} run k --"
-CONSOLE = f"{RUN} {sys.executable} {Path(__file__).with_name('console_probe.py')}"
+CONSOLE = f"{RUN} {PYTHON} {TESTS}/console_probe.py"
 
 
 @pytest.fixture
@@ -189,7 +199,7 @@ def test_prompts_take_turns_without_job_control(server: ServerThread, tmp_path: 
     os.mkfifo(tmp_path / "go")
     (tmp_path / "a").write_text("exec </dev/tty; stty sane; : >go; read a; echo 1$a")
     (tmp_path / "b").write_text(
-        f": <go; exec </dev/tty {sys.executable} -c 'import os, signal;"
+        f": <go; exec </dev/tty {PYTHON} -c 'import os, signal;"
         ' signal.signal(signal.SIGCONT, lambda *_: os.write(1, b"resumed"));'
         ' os.write(1, b"2" + os.read(0, 9))\''
     )

@@ -134,6 +134,7 @@ def test_a_unix_socket(tmp_path: Path, check: Check) -> None:
         assert check(url)[0] == 0
 
 
+@pytest.mark.needs_loopback_range
 @pytest.mark.parametrize(("dead", "expected"), [("127.0.0.2", 69), ("::ffff:127.0.0.2", 0)])
 def test_every_address_of_a_name_counts_unless_its_ip_version_is_unused(
     server: ServerThread, check: Check, monkeypatch: pytest.MonkeyPatch, dead: str, expected: int

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from conftest import LONG
-from shell import CTRL_C, CTRL_Z, TICKETING, finish, is_stopped, open_bash, processes
+from shell import CTRL_C, CTRL_Z, PYTHON, TESTS, TICKETING, finish, is_stopped, open_bash, processes
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
@@ -21,7 +21,7 @@ needs_flock = pytest.mark.skipif(
     reason="needs Linux, flock and bash",
 )
 RUN = f"{TICKETING} run k --"
-FOREGROUND_PROBE = f"{sys.executable} {Path(__file__).with_name('foreground_probe.py')}"
+FOREGROUND_PROBE = f"{PYTHON} {TESTS}/foreground_probe.py"
 CALLER = "umask 027; ulimit -Sn 200; trap '' USR1; exec 7</dev/null"
 # These probes are no scripts, because an interpreter changes its own signals and environment.
 PROBES = (

@@ -14,6 +14,7 @@ from conftest import UNIT
 from shell import (
     CTRL_C,
     CTRL_Z,
+    PYTHON,
     TICKETING,
     Screen,
     is_group_alive,
@@ -174,7 +175,7 @@ def test_ctrl_c_arrives_once(screen: Screen) -> None:
         " s.pthread_sigmask(s.SIG_BLOCK, both); print('up', os.getppid());"
         " [print('got', s.sigwait(both).name) for _ in both]"
     )
-    screen.type(f'{RUN} {sys.executable} -c "{job}"\n')
+    screen.type(f'{RUN} {PYTHON} -c "{job}"\n')
     keeper = started(screen)
     screen.type(CTRL_C)
     screen.expect("got SIGINT")
@@ -269,7 +270,7 @@ def test_a_caller_that_goes_on_reading_keeps_the_terminal(screen: Screen, tmp_pa
         f"import subprocess\nwith subprocess.Popen({job!r}, shell=True) as job:\n"
         "    print('read', input(), input())\n    job.terminate()\n"
     )
-    screen.type(f"{sys.executable} {tmp_path}/caller.py\n")
+    screen.type(f"{PYTHON} {tmp_path}/caller.py\n")
     started(screen)
     screen.type("one\ntwo\n")
     assert "Stopped" not in screen.expect("read one two|Stopped")

@@ -274,11 +274,11 @@ def test_clients_leave_nothing_behind(server: ServerThread) -> None:
             client.acquire("k", wait_timeout=LONG)
 
     use()
-    threads, descriptors = threading.active_count(), len(os.listdir("/proc/self/fd"))
+    threads, descriptors = threading.active_count(), len(os.listdir("/dev/fd"))
     for _ in range(20):
         use()
     assert threading.active_count() == threads
-    eventually(lambda: len(os.listdir("/proc/self/fd")) <= descriptors)
+    eventually(lambda: len(os.listdir("/dev/fd")) <= descriptors)
     assert_empty(server)
 
 

@@ -99,9 +99,9 @@ def test_a_client_uses_two_descriptors_besides_its_connection(server: ServerThre
     program = """
         import os, ticketing.sync
 
-        before = len(os.listdir("/proc/self/fd"))
+        before = len(os.listdir("/dev/fd"))
         with ticketing.sync.connect() as client, client.acquire("k"):
-            print(len(os.listdir("/proc/self/fd")) - before)
+            print(len(os.listdir("/dev/fd")) - before)
     """
     assert run_program(program, server.url).stdout == "3\n"
 
@@ -112,13 +112,13 @@ def test_a_kept_error_keeps_no_descriptor_open(server: ServerThread) -> None:
     program = """
         import os, ticketing.sync
 
-        before = os.listdir("/proc/self/fd")
+        before = os.listdir("/dev/fd")
         with ticketing.sync.connect() as client, client.acquire("k"):
             try:
                 client.acquire("k", wait_timeout=0)
             except ticketing.HeldError as error:
                 kept = error
-        print(os.listdir("/proc/self/fd") == before)
+        print(os.listdir("/dev/fd") == before)
     """
     assert run_program(program, server.url).stdout == "True\n"
 

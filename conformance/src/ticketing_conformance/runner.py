@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import signal
 import tempfile
@@ -472,8 +473,10 @@ def run_case(
 ) -> Outcome:
     """Run a case in a temporary directory. Missing a fixed time earns further attempts."""
     notes: list[str] = []
+    # The case's Unix sockets need a short path, which TMPDIR may not be.
+    parent = "/tmp" if os.access("/tmp", os.W_OK) else None
     while True:
-        with tempfile.TemporaryDirectory(prefix="ticketing-case-") as directory:
+        with tempfile.TemporaryDirectory(prefix="ticketing-case-", dir=parent) as directory:
             outcome = Run(case, language, api, adapters, servers, Path(directory), others).run()
         if outcome.verdict != "failed":
             outcome.notes += notes

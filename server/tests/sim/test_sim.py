@@ -225,6 +225,7 @@ def test_clocks_differ_and_are_turned_back_exactly() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.needs_proc
 def test_a_simulation_that_is_killed_leaves_no_process_behind() -> None:
     """Killing the simulator also terminates its worker processes.
 

@@ -76,13 +76,18 @@ class Language:
         """Return an error message with installation hints, or "" if the toolchain works."""
         try:
             done = subprocess.run(
-                expand(self.probe), capture_output=True, timeout=PROBE_SECONDS, check=False
+                expand(self.probe),
+                cwd=ROOT_DIR,
+                capture_output=True,
+                timeout=PROBE_SECONDS,
+                check=False,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             return f"{self.language}: {' '.join(self.probe)}: {error}. {self.hint}"
         if done.returncode:
             said = (done.stderr or done.stdout).decode("utf-8", "replace").strip()[:200]
-            return f"{self.language}: {' '.join(self.probe)} failed: {said}. {self.hint}"
+            reason = said or f"{' '.join(self.probe)} failed"
+            return f"{self.language}: {reason}. {self.hint}"
         return ""
 
     def build_adapter(self, seconds: float = BUILD_SECONDS) -> str:

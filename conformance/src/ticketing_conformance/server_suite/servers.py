@@ -9,6 +9,7 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
 from ticketing_server.testing import ServerBroken
 
 from ticketing_conformance.peers.real_server import RealServer
@@ -73,9 +74,15 @@ class StartedServer(Server):
     def pid(self) -> int:
         return int(self.running.values("pid")[0])
 
+    def in_proc(self, name: str) -> Path:
+        """Return one of the server's entries in /proc, or skip the test if the system has none."""
+        if not Path("/proc/self/status").exists():
+            pytest.skip("this system has no /proc")
+        return Path(f"/proc/{self.pid}/{name}")
+
     def rss_bytes(self) -> int:
         """Return the resident memory of the server process, in bytes."""
-        pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
+        pages = int(self.in_proc("statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE")
 
     def log(self) -> str:

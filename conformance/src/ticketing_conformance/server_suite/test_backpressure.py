@@ -6,7 +6,6 @@ import socket
 import threading
 import time
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -195,7 +194,7 @@ def unread_bytes(server: StartedServer) -> list[int]:
     The kernel repeats or skips rows while other sockets come and go, so don't trust one reading.
     """
     port = f":{server.tcp.port:04X}"
-    with open(f"/proc/{server.pid}/net/tcp") as table:
+    with server.in_proc("net/tcp").open() as table:
         rows = [line.split() for line in table.readlines()[1:]]
     established = "01"
     return sorted(
@@ -208,7 +207,7 @@ def unread_bytes(server: StartedServer) -> list[int]:
 def open_sockets(server: StartedServer) -> set[str]:
     """Return a name for each socket that the server has open."""
     names = set()
-    for descriptor in Path(f"/proc/{server.pid}/fd").iterdir():
+    for descriptor in server.in_proc("fd").iterdir():
         with suppress(FileNotFoundError):
             names.add(str(descriptor.readlink()))
     return {name for name in names if name.startswith("socket:")}

@@ -73,6 +73,7 @@ def test_a_large_backup_and_a_long_list_come_through_a_unix_socket(
 
 
 @pytest.mark.slow
+@pytest.mark.needs_loopback_range
 def test_each_address_of_a_name_is_tried_and_a_look_up_has_a_timeout(
     program: list[str], tmp_path: Path
 ) -> None:

@@ -134,6 +134,7 @@ def test_relays_count_against_both_nodes_connections(
     assert [answer(n, nodes.leader) for n in (5, 6)] == [(True, welcome), (True, refusal)]
 
 
+@pytest.mark.needs_proc
 def test_relays_leave_the_followers_last_descriptors_free(
     program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:

@@ -77,6 +77,7 @@ def test_both_servers_relay_to_each_other(
     use_a_relay(Relayed(others, stack, tmp_path, tls, {"program": own}, log_level="debug"))
 
 
+@pytest.mark.needs_loopback_range
 def test_only_the_host_of_a_stuck_client_is_relayed(
     program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:
@@ -138,6 +139,7 @@ def test_relays_end_with_the_leader_or_the_follower(
     assert not nodes.follower.logged(" bug")
 
 
+@pytest.mark.needs_proc
 def test_the_follower_greets_if_the_leader_does_not(
     program: list[str], stack: ExitStack, tmp_path: Path
 ) -> None:

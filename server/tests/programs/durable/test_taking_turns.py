@@ -157,6 +157,7 @@ def leftovers(path: Path) -> Iterator[str]:
         yield "left a partial segment"
 
 
+@pytest.mark.needs_proc
 def test_no_grant_is_lost_and_no_token_falls(
     program: list[str], tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:

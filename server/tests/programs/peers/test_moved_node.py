@@ -52,6 +52,7 @@ def moved(program: list[str], tmp_path: Path) -> Iterator[Moved]:
 
 
 @pytest.mark.slow
+@pytest.mark.needs_loopback_range
 def test_a_drain_that_follows_the_probe_keeps_the_cluster_granting(
     moved: Moved, stack: ExitStack
 ) -> None:
@@ -67,6 +68,7 @@ def test_a_drain_that_follows_the_probe_keeps_the_cluster_granting(
 
 
 @pytest.mark.slow_in_python
+@pytest.mark.needs_loopback_range
 def test_only_the_query_waits_for_peers_and_only_once(moved: Moved) -> None:
     node, cluster = moved.node, moved.cluster
     assert "the node in slot 0 has not connected yet" in readiness(node, PROBE)
@@ -83,6 +85,7 @@ def test_only_the_query_waits_for_peers_and_only_once(moved: Moved) -> None:
     eventually(lambda: "no leader is known" in readiness(node, PROBE), "it misses its leader")
 
 
+@pytest.mark.needs_loopback_range
 def test_a_single_server_waits_for_nobody_but_checks_the_query(
     program: list[str], mode: dict[str, str]
 ) -> None:

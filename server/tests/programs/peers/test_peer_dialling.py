@@ -82,6 +82,7 @@ def test_a_name_that_never_resolved_is_logged_once_and_tried_again(
 
 
 @pytest.mark.parametrize("is_slow", [False, True])
+@pytest.mark.needs_loopback_range
 def test_a_changed_record_is_followed_to_each_of_its_addresses(
     is_slow: bool, named: Beside, dns: SystemFaults
 ) -> None:
@@ -113,6 +114,7 @@ def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> Serve
     return peer
 
 
+@pytest.mark.needs_loopback_range
 def test_a_certificate_must_contain_the_name_not_its_address(
     stack: ExitStack, named: Beside, dns: SystemFaults, tmp_path: Path
 ) -> None:

@@ -215,6 +215,7 @@ def test_strangers_are_closed_and_bother_nobody(empty: Beside) -> None:
     control.echo()
 
 
+@pytest.mark.needs_proc
 def test_connections_without_a_proof_are_limited_and_shut_no_peer_out(empty: Beside) -> None:
     def sockets() -> int:
         return len(list(Path(f"/proc/{empty.node.pid}/fd").iterdir()))
@@ -269,6 +270,7 @@ def test_a_silent_peer_is_given_up(channel: int, empty: Beside) -> None:
     "question", [frames.encode(Heartbeat(0, 0, 1, 0, 1)), frame(frames.ECHO, bytes(16))],
     ids=["heartbeats", "echoes"],
 )  # fmt: skip
+@pytest.mark.needs_proc
 def test_a_peer_that_reads_nothing_loses_its_pair_not_our_memory(
     question: bytes, empty: Beside
 ) -> None:

@@ -147,6 +147,7 @@ class TestExitCodes:
             assert server.wait() == 0
             assert server.log.endswith(" info stopped\n")
 
+    @pytest.mark.needs_proc
     def test_0_without_standard_streams(self, program: list[str], tmp_path: Path) -> None:
         """If a daemon's standard streams are closed, no socket may reuse their descriptors."""
         ready = tmp_path / "ready"

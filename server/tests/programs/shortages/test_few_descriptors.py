@@ -74,6 +74,7 @@ def crowd_at(stack: ExitStack, server: Server, port: str) -> Crowd:
 
 
 @pytest.mark.parametrize("port", ["peer", "http-listen", "admin-listen"])
+@pytest.mark.needs_proc
 def test_silent_connections_leave_the_log_its_descriptors(
     port: str, stack: ExitStack, program: list[str], tmp_path: Path
 ) -> None:
@@ -118,6 +119,7 @@ def test_silent_connections_do_not_displace_a_peer(
     assert SHORT not in beside.node.log
 
 
+@pytest.mark.needs_proc
 def test_the_log_goes_on_in_a_segment_that_is_prepared(program: list[str], tmp_path: Path) -> None:
     def is_prepared() -> bool:
         with suppress(FileNotFoundError):

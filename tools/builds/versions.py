@@ -1,0 +1,61 @@
+"""Says whether a tool is installed and new enough. One that is too old counts as missing.
+
+This module runs before anything is installed, so it uses only the standard library.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Sequence
+from functools import cache
+
+MINIMUMS = {
+    "cargo": "1.85",
+    "rustc": "1.85",
+    "node": "20",
+    "go": "1.24",
+    "ruby": "3.1",
+    "javac": "17",
+    "dotnet": "8",
+    # The library needs only 3.16, but its tests need `ctest --output-junit`.
+    "cmake": "3.21",
+}
+_VERSION_FLAGS = {"go": "version", "javac": "-version"}
+_VERSION = re.compile(r"\d+(\.\d+)*")
+_ANSWER_S = 300
+
+
+@cache
+def lacks(program: str) -> str:
+    """Return why a program can't be used, or "" if it can."""
+    if not shutil.which(program):
+        return f"{program} is not installed"
+    if program not in MINIMUMS:
+        return ""
+    needed = f"{program} {MINIMUMS[program]} or newer is needed"
+    command = [program, _VERSION_FLAGS.get(program, "--version")]
+    try:
+        done = subprocess.run(command, capture_output=True, timeout=_ANSWER_S, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return f"{needed} (`{' '.join(command)}` fails)"
+    found = _VERSION.search((done.stdout or done.stderr).decode(errors="replace"))
+    if found and _numbers(found[0]) < _numbers(MINIMUMS[program]):
+        return f"{needed} (found {found[0]})"
+    return ""
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(number) for number in version.split(".")]
+
+
+def main(programs: Sequence[str]) -> str | None:
+    """Return what is wrong with these programs, or with the installed ones if none is given."""
+    programs = programs or [program for program in MINIMUMS if shutil.which(program)]
+    return "; ".join(filter(None, map(lacks, programs))) or None
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
