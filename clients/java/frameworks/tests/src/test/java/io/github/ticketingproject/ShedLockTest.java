@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.ticketingproject.shedlock.TicketingLockProvider;
+import io.github.ticketingproject.testing.FakeClient;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
@@ -155,6 +156,14 @@ class ShedLockTest {
         assertThat(result.getResult()).isEqualTo(name);
         assertThatThrownBy(TicketingLockProvider::currentTicket)
                 .isInstanceOf(IllegalStateException.class);
+    }
+
+    @Test
+    void aFakeClientSkipsATickWhileItsKeyIsHeld() throws Exception {
+        FakeClient fake = new FakeClient();
+        fake.runWithTicket(name, ticket -> assertThat(lock(fake, HOUR, ZERO)).isEmpty());
+        lock(fake, HOUR, TEN_MINUTES).orElseThrow().unlock();
+        assertThat(lock(fake, HOUR, ZERO)).isEmpty();
     }
 
     @Test

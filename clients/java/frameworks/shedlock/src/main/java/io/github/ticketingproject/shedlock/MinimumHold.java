@@ -7,6 +7,7 @@ import io.github.ticketingproject.TicketingException;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.support.Uses.Use;
 import java.time.Duration;
+import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
@@ -38,25 +39,61 @@ final class MinimumHold {
      * Takes over the task's ticket. If this process ends, the lease must free the key soon after
      * the hold. A lease can't be shortened, so a successor with the right lease queues before the
      * ticket is released. No try overtakes the successor.
+     *
+     * <p>If the successor may not be next in the queue, the task's ticket covers the hold. If this
+     * process then ends, the key stays locked until lockAtMostFor.
      */
     void keep(Ticket ticket) {
+        if (!confirmsWaiters(ticket.key(), 0)) {
+            releaseAtEnd(ticket);
+            return;
+        }
         Duration lease = left().plus(RELEASE_MARGIN);
         AcquireOptions options = fixed(lease).withWaitTimeout(lease.plus(SUCCESSOR_TIMEOUT));
         CompletableFuture<Ticket> successor = client.acquireAsync(ticket.key(), options);
-        try {
-            client.pingAsync().join(); // The server reads requests in order.
-            successor.getNow(null);
-        } catch (CompletionException e) {
+        if (!confirmsWaiters(ticket.key(), 1) || successor.isCompletedExceptionally()) {
             if (!successor.cancel(false)) {
                 successor.thenAccept(this::releaseAtEnd);
             }
-            releaseAtEnd(ticket); // If this process ends first, it lasts until lockAtMostFor.
+            releaseAtEnd(ticket);
             return;
         }
         CompletableFuture<Void> kept =
                 successor.thenAccept(this::releaseAtEnd).exceptionally(this::giveUp);
         ticket.release();
         kept.completeOnTimeout(null, SUCCESSOR_TIMEOUT.toMillis(), TimeUnit.MILLISECONDS).join();
+    }
+
+    /**
+     * Returns whether the server counts this many waiters after all earlier requests. Without
+     * inspect, the reply to a ping has to do, although it can overtake the successor's refusal.
+     */
+    private boolean confirmsWaiters(String key, long expected) {
+        try {
+            OptionalLong waiters = countWaiters(key);
+            if (waiters.isPresent()) {
+                return waiters.getAsLong() == expected;
+            }
+            client.pingAsync().join();
+            return true;
+        } catch (CompletionException e) {
+            return false;
+        }
+    }
+
+    /** Returns nothing if the server, or the program's own client, has no inspect. */
+    private OptionalLong countWaiters(String key) {
+        try {
+            return OptionalLong.of(client.inspectAsync(key).join().waiterCount());
+        } catch (UnsupportedOperationException e) {
+            return OptionalLong.empty();
+        } catch (CompletionException e) {
+            if (e.getCause() instanceof TicketingException failure
+                    && failure.kind() == Kind.INVALID_ARGUMENT) {
+                return OptionalLong.empty();
+            }
+            throw e;
+        }
     }
 
     static AcquireOptions fixed(Duration lease) {

@@ -1,0 +1,140 @@
+package io.github.ticketingproject;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.ticketingproject.TicketingException.Kind;
+import io.github.ticketingproject.shedlock.TicketingLockProvider;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+
+/** A task's ticket may be released early only if its successor is next in the queue. */
+class ShedLockMinimumHoldTest {
+    private static final String KEY = "report";
+    private static final Duration MAX_LEASE = Duration.ofHours(1);
+    private static final Duration TEN_MINUTES = Duration.ofMinutes(10);
+
+    @AutoClose private final TestServer server = new TestServer("--max-lease", "1h");
+    @AutoClose private final TicketingClient client = server.client().releaseOnClose(false).build();
+    @AutoClose private final TicketingClient other = server.client().releaseOnClose(false).build();
+
+    /** Runs in place of a method of the provider's client. */
+    private interface Interceptor {
+        Object around(Callable<Object> call) throws Exception;
+    }
+
+    private final Map<String, Interceptor> interceptors = new HashMap<>();
+    private long tasksToken;
+
+    ShedLockMinimumHoldTest() throws Exception {}
+
+    private SimpleLock lock(Duration atLeast) {
+        InvocationHandler handler =
+                (proxy, method, arguments) ->
+                        interceptors
+                                .getOrDefault(method.getName(), Callable::call)
+                                .around(() -> method.invoke(client, arguments));
+        Class<?>[] types = {TicketingClient.class};
+        Object intercepted = Proxy.newProxyInstance(getClass().getClassLoader(), types, handler);
+        SimpleLock lock =
+                new TicketingLockProvider((TicketingClient) intercepted)
+                        .lock(new LockConfiguration(Instant.now(), KEY, MAX_LEASE, atLeast))
+                        .orElseThrow();
+        tasksToken = TicketingLockProvider.currentTicket().token();
+        return lock;
+    }
+
+    private void queueAnotherClient() throws Exception {
+        other.acquireAsync(KEY);
+        server.expectWaiters(1);
+    }
+
+    private void assertTheTaskHoldsTheKey() throws Exception {
+        assertThat(client.inspect(KEY).holders())
+                .extracting(Holder::token)
+                .containsExactly(tasksToken);
+    }
+
+    @Test
+    void aHoldOfTheLongestLeaseSurvivesALateRefusal() throws Exception {
+        SimpleLock lock = lock(MAX_LEASE);
+        interceptors.put(
+                "acquireAsync",
+                call -> {
+                    var withoutRefusal = new CompletableFuture<Object>();
+                    ((CompletableFuture<?>) call.call()).thenAccept(withoutRefusal::complete);
+                    return withoutRefusal;
+                });
+        lock.unlock();
+        assertThat(other.tryAcquire(KEY)).isEmpty();
+    }
+
+    @Test
+    void anotherClientsWaiterDoesNotEndTheHold() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        queueAnotherClient();
+        lock.unlock();
+        assertTheTaskHoldsTheKey();
+        server.expectWaiters(1);
+    }
+
+    @Test
+    void aWaiterJustAheadOfTheSuccessorDoesNotEndTheHold() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        interceptors.put(
+                "acquireAsync",
+                call -> {
+                    queueAnotherClient();
+                    return call.call();
+                });
+        lock.unlock();
+        assertTheTaskHoldsTheKey();
+        server.expectWaiters(1);
+    }
+
+    @Test
+    void aWaiterIsNotMistakenForARefusedSuccessor() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        interceptors.put(
+                "acquireAsync",
+                call -> {
+                    queueAnotherClient();
+                    return CompletableFuture.failedFuture(
+                            new TicketingException(Kind.OVERLOADED, "no room"));
+                });
+        lock.unlock();
+        assertTheTaskHoldsTheKey();
+    }
+
+    @Test
+    void aWaiterGetsTheKeyAfterTheHold() throws Exception {
+        SimpleLock lock = lock(TestServer.UNIT);
+        queueAnotherClient();
+        lock.unlock();
+        server.expectWaiters(0);
+        assertThat(server.leasesRunOut()).isZero();
+    }
+
+    /** integrations/tests/test_java.py does the same with a server that has no inspect. */
+    @Test
+    void aClientWithoutInspectStillShortensTheLease() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        interceptors.put(
+                "inspectAsync",
+                call -> {
+                    throw new UnsupportedOperationException();
+                });
+        lock.unlock();
+        assertThat(other.inspect(KEY).holders().get(0).remaining())
+                .isBetween(Duration.ofMinutes(5), TEN_MINUTES.plusMillis(500));
+    }
+}
