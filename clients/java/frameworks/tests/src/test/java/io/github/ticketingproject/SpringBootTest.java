@@ -10,6 +10,7 @@ import io.github.ticketingproject.integration.TicketingLockRegistry;
 import io.github.ticketingproject.shedlock.TicketingLockProvider;
 import io.github.ticketingproject.testing.FakeClient;
 import io.micrometer.core.instrument.MeterRegistry;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
@@ -31,6 +32,8 @@ import org.springframework.boot.micrometer.metrics.autoconfigure.MetricsAutoConf
 import org.springframework.boot.micrometer.metrics.autoconfigure.export.simple.SimpleMetricsExportAutoConfiguration;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.integration.support.locks.DistributedLock;
+import org.springframework.integration.support.locks.LockRegistry;
 
 class SpringBootTest {
     private final ApplicationContextRunner runner =
@@ -117,11 +120,83 @@ class SpringBootTest {
                             assertThat(meters.get("ticketing.wait").timers())
                                     .hasSize(2)
                                     .allMatch(timer -> timer.count() == 1);
+                            assertThat(meters.find("ticketing.lost").counters())
+                                    .hasSameSizeAs(LostReason.values())
+                                    .allMatch(counter -> counter.count() == 0);
                             client.acquire("metrics");
                             client.close();
-                            eventually(
-                                    "lost", () -> meters.find("ticketing.lost").counter() != null);
+                            var lost =
+                                    meters.get("ticketing.lost").tag("reason", "closed").counter();
+                            eventually("lost", () -> lost.count() == 1);
                         });
+    }
+
+    private static TestServer serverForATeam(Path folder) throws Exception {
+        Path secrets =
+                Files.writeString(folder.resolve("secrets"), "blue the-secret-of-team-blue\n");
+        Path access = Files.writeString(folder.resolve("access"), "blue billing/\n");
+        return new TestServer(
+                "--secret-file", secrets.toString(), "--access-file", access.toString());
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "the-secret-of-team-blue, '', UP",
+        "the-secret-of-team-blue, billing/, UP",
+        "the-secret-of-team-blue, shipping/, DOWN",
+        "wrong, '', DOWN"
+    })
+    void healthIsUpIfATeamCanLock(String secret, String prefix, String status, @TempDir Path folder)
+            throws Exception {
+        try (TestServer server = serverForATeam(folder);
+                TicketingClient client =
+                        server.client().secret(secret).keyPrefix(prefix).buildLazy()) {
+            var health = new TicketingHealthIndicator(client).health();
+            assertThat(health.getStatus().getCode()).as("%s", health).isEqualTo(status);
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "--ticketing.name=billing, came from TICKETING_SECRET",
+        "--ticketing.secret=another, came from the option secret()"
+    })
+    void aWrongSecretNamesItsSource(String argument, String source, @TempDir Path folder)
+            throws Exception {
+        try (TestServer server = serverForATeam(folder)) {
+            Path output = folder.resolve("output");
+            var command =
+                    new ProcessBuilder(
+                            Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                            "-XX:TieredStopAtLevel=1",
+                            "--class-path=" + System.getProperty("java.class.path"),
+                            "example.BootApplication",
+                            "--ticketing.url=" + server.url(),
+                            "--ticketing.connect-for=0",
+                            argument);
+            command.environment().put("TICKETING_SECRET", "wrong");
+            Process application =
+                    command.redirectErrorStream(true).redirectOutput(output.toFile()).start();
+            try {
+                eventually("the startup has failed", () -> !application.isAlive());
+            } finally {
+                application.destroyForcibly();
+            }
+            assertThat(output).content().contains(source);
+        }
+    }
+
+    @Test
+    void theRegistryIsInjectedOnlyWithAWildcard() {
+        record Wildcard(LockRegistry<? extends DistributedLock> registry) {}
+        record Exact(LockRegistry<DistributedLock> registry) {}
+        runner.withBean(Wildcard.class).run(context -> assertThat(context).hasNotFailed());
+        runner.withBean(Exact.class)
+                .run(
+                        context ->
+                                assertThat(context)
+                                        .getFailure()
+                                        .hasMessageContaining("No qualifying bean"));
     }
 
     @Test

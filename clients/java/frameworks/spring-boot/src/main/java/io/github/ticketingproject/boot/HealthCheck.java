@@ -1,5 +1,6 @@
 package io.github.ticketingproject.boot;
 
+import io.github.ticketingproject.Inspection;
 import io.github.ticketingproject.TicketingClient;
 import io.github.ticketingproject.TicketingException;
 import io.github.ticketingproject.TicketingException.Kind;
@@ -17,13 +18,27 @@ final class HealthCheck {
     static Optional<String> problem(TicketingClient client) throws InterruptedException {
         try {
             client.ping();
-            Optional.ofNullable(client.inspect(KEY)).ifPresent(Acquiring::checkNotPaused);
+            inspect(client).ifPresent(Acquiring::checkNotPaused);
             return Optional.empty();
         } catch (TicketingException e) {
-            boolean isTooOldToInspect = e.kind() == Kind.INVALID_ARGUMENT;
-            return isTooOldToInspect ? Optional.empty() : Optional.of(e.getMessage());
+            return Optional.of(e.getMessage());
         } catch (UnsupportedOperationException e) {
             return Optional.empty(); // The application's own client has no inspect.
+        }
+    }
+
+    private static Optional<Inspection> inspect(TicketingClient client)
+            throws InterruptedException {
+        try {
+            return Optional.ofNullable(client.inspect(KEY));
+        } catch (TicketingException e) {
+            boolean isTooOldToInspect = e.kind() == Kind.INVALID_ARGUMENT;
+            // An application without a key prefix may write its team's prefix into each key.
+            boolean isOutsideTeam = e.kind() == Kind.AUTH && !client.hasKeyPrefix();
+            if (isTooOldToInspect || isOutsideTeam) {
+                return Optional.empty();
+            }
+            throw e;
         }
     }
 }

@@ -1,9 +1,13 @@
 package io.github.ticketingproject.boot;
 
 import io.github.ticketingproject.Event;
+import io.github.ticketingproject.LostReason;
+import io.micrometer.core.instrument.Counter;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.Timer;
+import java.util.EnumMap;
 import java.util.Locale;
+import java.util.Map;
 import java.util.function.Consumer;
 
 /**
@@ -11,21 +15,24 @@ import java.util.function.Consumer;
  * counter {@code ticketing.lost}. Keys are not tags, because their number has no bound.
  */
 public final class TicketingMetrics implements Consumer<Event> {
-    private final MeterRegistry registry;
     private final Timer granted;
     private final Timer timedOut;
     private final Timer held;
+    private final Map<LostReason, Counter> lost = new EnumMap<>(LostReason.class);
 
     /**
-     * Registers the timers.
+     * Registers the timers and the counters.
      *
      * @param registry the registry
      */
     public TicketingMetrics(MeterRegistry registry) {
-        this.registry = registry;
         granted = registry.timer("ticketing.wait", "result", "granted");
         timedOut = registry.timer("ticketing.wait", "result", "timed_out");
         held = registry.timer("ticketing.hold");
+        for (LostReason reason : LostReason.values()) {
+            String tag = reason.name().toLowerCase(Locale.ROOT);
+            lost.put(reason, registry.counter("ticketing.lost", "reason", tag));
+        }
     }
 
     @Override
@@ -37,8 +44,7 @@ public final class TicketingMetrics implements Consumer<Event> {
         } else if (event instanceof Event.Released release) {
             held.record(release.held());
         } else if (event instanceof Event.Lost loss) {
-            String reason = loss.reason().name().toLowerCase(Locale.ROOT);
-            registry.counter("ticketing.lost", "reason", reason).increment();
+            lost.get(loss.reason()).increment();
         }
     }
 }

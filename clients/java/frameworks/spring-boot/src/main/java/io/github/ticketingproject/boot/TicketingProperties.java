@@ -59,7 +59,13 @@ public record TicketingProperties(
     public ClientBuilder builder() {
         ClientBuilder builder = TicketingClient.builder();
         text(url).ifPresent(builder::url);
-        Optional.ofNullable(secret).filter(given -> !given.isEmpty()).ifPresent(builder::secret);
+        // Spring also binds TICKETING_SECRET. If the client reads it instead, its errors name it.
+        Optional.ofNullable(secret)
+                .filter(
+                        given ->
+                                !given.isEmpty()
+                                        && !given.equals(System.getenv("TICKETING_SECRET")))
+                .ifPresent(builder::secret);
         text(name).ifPresent(builder::name);
         Optional.ofNullable(keyPrefix).ifPresent(builder::keyPrefix);
         Optional.ofNullable(lease).ifPresent(builder::lease);
