@@ -181,6 +181,27 @@ def test_a_script_hands_the_terminal_to_a_prompt_below_a_wrapper(
     screen.expect("(?s)1one.*went on.*prompt> ")
 
 
+@needs("openssl")
+def test_the_manuals_line_gets_the_terminal_before_openssl_prompts(screen, tmp_path):
+    page = (Path(__file__).parents[3] / "docs/shell.md").read_text("utf-8")
+    (line,) = [one for one in page.splitlines() if one.endswith("./sign.sh")]
+    (tmp_path / "script").write_text(f"{line.replace('ticketing', TICKETING)}; echo code $?")
+    os.mkfifo(tmp_path / "go")
+    (tmp_path / "sign.sh").write_text(
+        "#!/bin/sh\necho up $$; : <go\n"
+        "openssl genpkey -algorithm ed25519 -aes256 -pass pass:sesame -out key.pem\n"
+        "openssl pkey -in key.pem -noout\n"
+    )
+    (tmp_path / "sign.sh").chmod(0o755)
+    screen.type("sh script\n")
+    assert started(screen) == screen.foreground
+    (tmp_path / "go").write_text("")
+    screen.expect("pass phrase")
+    screen.wait_until_idle()
+    screen.type("sesame\n")
+    screen.expect("code 0")
+
+
 @pytest.mark.parametrize("trap", ["", "trap '' HUP TERM;"])
 def test_an_orphaned_job_that_needs_the_terminal_is_ended(
     server: ServerThread, screen: Screen, tmp_path: Path, trap: str

@@ -65,6 +65,8 @@ class Descendants:
         """The command's process group, whose id is also the command's process id."""
         self.exit_code: int | None = None
         """The command's exit code, or -N if signal N killed it. Only its parent learns this."""
+        self.spares_daemons = False
+        """Whether processes in other sessions are neither signalled nor waited for."""
         self.is_subreaper = _set_process_option(_PR_SET_CHILD_SUBREAPER, 1)
         # A shell that replaces itself with `ticketing run` leaves it its own children, such as the
         # `tee` in `2> >(tee log)`.
@@ -91,6 +93,8 @@ class Descendants:
         self.reap()
         if not self.is_subreaper:
             return not send_to_group(self.group, 0)
+        if self.spares_daemons:
+            return not self._has_workers()
         return not (self._find() if self._bystanders else _has_children())
 
     def send(self, *numbers: int, skip_group: bool = False, skip_daemons: bool = False) -> None:
@@ -102,7 +106,7 @@ class Descendants:
         groups = set() if found else {self.group}
         singles = []
         for pid, (group, session) in found.items():
-            if skip_daemons and session != os.getsid(0):
+            if (skip_daemons or self.spares_daemons) and session != os.getsid(0):
                 continue
             # Signalling a group also reaches a process that was forked after the search. But a
             # group in our own session may contain processes that aren't descendants.
@@ -129,6 +133,13 @@ class Descendants:
             time.sleep(LOOK_S)
         return True
 
+    def _has_workers(self) -> bool:
+        """Return whether any process is left in this session. Without /proc, check the group."""
+        return _has_children(self.group) or any(
+            session == os.getsid(0) and not _is_foreign_zombie(pid)
+            for pid, (_, session) in self._find().items()
+        )
+
     def _find(self) -> dict[int, tuple[int, int]]:
         """Return the process group and session of each process, by process id."""
         children = _children_by_parent() if self.is_subreaper else {}
@@ -142,9 +153,17 @@ class Descendants:
         return found
 
 
-def _has_children() -> bool:
+def _is_foreign_zombie(pid: int) -> bool:
+    """Return whether a process has ended and has another parent, which may never collect it."""
+    with suppress(OSError, ValueError):
+        state, parent = stat_of(pid)[:2]
+        return state == b"Z" and int(parent) != os.getpid()
+    return False
+
+
+def _has_children(group: int = 0) -> bool:
     try:
-        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        os.waitid(os.P_PGID if group else os.P_ALL, group, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
         return False
     return True

@@ -82,6 +82,8 @@ class _Keeper:
         self._is_running = False
         self._is_interrupted = False
         """Whether the job was asked to end by a signal."""
+        self._must_end_workers = False
+        """Whether Ctrl-C was typed in a run that is a job of its own."""
         self._is_stranded = False
         self._typed: dict[int, float] = {}
         """When the terminal last sent each interrupt to the command's group."""
@@ -147,7 +149,8 @@ class _Keeper:
         if self._has_exited() or self._channel.is_over:
             self._leave_terminal()  # This may reveal that the command exited because of Ctrl-C.
         is_finished = self._has_exited() and outcome is Exit.OK and not self._fatal_interrupt(ended)
-        is_over = is_finished or self._end_descendants(ticket)
+        self._descendants.spares_daemons = is_finished
+        is_over = (is_finished and not self._must_end_workers) or self._end_descendants(ticket)
         self._leave_terminal()
         if number := self._fatal_interrupt(ended):
             self._channel.send(Message.WITNESSED, number)
@@ -215,7 +218,7 @@ class _Keeper:
         return Exit.LOST if ticket.is_lost else Exit.OK
 
     def _end_descendants(self, ticket: Ticket) -> bool:
-        """End all of the command's processes, and return whether that succeeded.
+        """End the command's processes, and return whether that succeeded.
 
         They get SIGTERM and a grace period first, unless the front was killed.
         """
@@ -298,6 +301,7 @@ class _Keeper:
                 if is_heeded and self._terminal.is_own_job:
                     # The command got the terminal unasked, and may wait for a step under `timeout`.
                     self._descendants.send(number, skip_group=True, skip_daemons=True)
+                    self._must_end_workers = True  # A shell's `&` makes them ignore this signal.
                 continue
             self._channel.send(Message.WITNESSED, number)
             if is_heeded:
