@@ -25,22 +25,35 @@ def maven(builds: Builds, commands: str, folder: Path) -> None:
         shell("java", commands, folder, **QUICK_JVM)
 
 
+def section_of(adapter: str, heading: str) -> str:
+    """Return the first section whose heading begins with this text."""
+    return page_of(adapter).split(f"\n## {heading}")[1].split("\n## ")[0]
+
+
+def changed(text: str, changes: Mapping[str, str]) -> str:
+    """Replace each key of `changes`, which must occur once, by its value."""
+    for old, new in changes.items():
+        assert text.count(old) == 1, old
+        text = text.replace(old, new)
+    return text
+
+
+def save_files(section: str, folder: Path) -> None:
+    """Write the files that a section tells its reader to save."""
+    for name, text in re.findall(
+        r"ave this as\s`(\S+)`:\n\n```\w+\n(.*?)^```$", section, re.S | re.M
+    ):
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, "utf-8")
+
+
 def build(
     builds: Builds, adapter: str, folder: Path, changes: Mapping[str, str] | None = None
 ) -> list[str]:
-    """Follow a page in an empty folder, and return its last command, which starts the application.
-
-    Each key of `changes` must occur once on the page, and is replaced by its value.
-    """
-    page = page_of(adapter)
-    for old, new in (changes or {}).items():
-        assert page.count(old) == 1, old
-        page = page.replace(old, new)
-    files = re.findall(r"ave this as\s`(\S+)`:\n\n```\w+\n(.*?)^```$", page, re.S | re.M)
-    for name, text in files:
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, "utf-8")
-    install, use = re.findall(r"^```sh\n(.*?)^```$", page, re.S | re.M)
+    """Follow a page's first section, and return its last command, which starts the application."""
+    section = changed(section_of(adapter, "First"), changes or {})
+    save_files(section, folder)
+    install, use = re.findall(r"^```sh\n(.*?)^```$", section, re.S | re.M)
     # Pages with the same commands share one installation.
     name = f"java-{zlib.crc32(install.encode())}"
     builds.once(name, lambda _: maven(builds, install, builds.clone()))
