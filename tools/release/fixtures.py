@@ -44,7 +44,12 @@ WITHOUT_STOP_FILES = (*WITHOUT_SUCCESSION, "31feb5d3")
 WITHOUT_SET_ASIDE = (*WITHOUT_STOP_FILES, "0985f19c", "0985f19c-ticketingd")
 STOP_FILES = ("stopped-copied", "stopped-replaced", "stopped-gave-way")
 """The file that each slot's directory has in `stopped.tar.gz`."""
-BY_TICKETINGD = ("0985f19c-ticketingd", "e37a5199-ticketingd", "40144d1b-ticketingd")
+BY_TICKETINGD = (
+    "0985f19c-ticketingd",
+    "e37a5199-ticketingd",
+    "40144d1b-ticketingd",
+    "62287ab7-ticketingd",
+)
 """The folders that a release's `ticketingd` wrote. They have no names."""
 PAUSE_S = 6 * 3_600
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
