@@ -5,14 +5,16 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
+import databases
 import pytest
 import ticketing.sync
 from pair import PATIENCE_S, check_pair, toolchain
 from ticketing_conformance import polling
+from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
 
@@ -20,8 +22,11 @@ from tools.builds.environments import ROOT
 
 APPLICATION = ROOT / "integrations/sidekiq"
 PAGE = (ROOT / "docs/frameworks/sidekiq.md").read_text()
-GEMS, INITIALIZER, JOB, MODEL = re.findall(r"```ruby\n(.*?)```", PAGE, re.DOTALL)
+GEMS, INITIALIZER, JOB, MODEL, DEBIT_JOB, TEST_HELPER = re.findall(
+    r"```ruby\n(.*?)```", PAGE, re.DOTALL
+)
 SIDEKIQ = ["bundle", "exec", "sidekiq", "--concurrency", "3"]
+DEFAULT_LEASE_S = 30
 Process = subprocess.Popen[bytes]
 eventually = partial(polling.eventually, wait_s=PATIENCE_S, every_s=0.2)
 """Rails is slow to start, and some conditions start a process."""
@@ -180,7 +185,7 @@ def test_options_arrive_as_they_were_written(variables: dict[str, str]) -> None:
         Sidekiq::Testing.inline! # It passes each job through JSON, as Redis does.
         Sidekiq::Testing.server_middleware { |chain| chain.add TicketingMiddleware }
         Report.define_singleton_method(:build) { |token:| }
-        TicketingMiddleware::CLIENT.define_singleton_method(:acquire) do |key, **options, &job|
+        Lock.client.define_singleton_method(:acquire) do |key, **options, &job|
           warn "got #{key} #{options[:lease].to_f} #{options[:wait_timeout].inspect}"
           Timeout.timeout(30) { super(key, **options, &job) }
         end
@@ -190,7 +195,7 @@ def test_options_arrive_as_they_were_written(variables: dict[str, str]) -> None:
           end
           ReportJob.perform_async
           ReportJob.perform_inline
-          Rails.application.reloader.wrap { ActiveReportJob.perform_later } # as a worker does
+          ActiveReportJob.perform_later
           ActiveReportJob.perform_now
         end
     """
@@ -220,3 +225,131 @@ def test_a_shutdown_releases_the_key_after_the_job(
             assert sidekiq.wait(PATIENCE_S) == 0
         assert "end" in log.read_text()
         assert client.inspect("reports").holder_count == 0
+
+
+def test_a_long_job_keeps_its_key_until_a_shutdown_interrupts_it(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    log, gate = tmp_path / "log", tmp_path / "gate"
+    gate.touch()
+    with ServerProcess() as server, ticketing.sync.connect(server.url) as client:
+        variables.update(
+            SCENARIO="one job", TICKETING_URL=server.url, JOB_LOG=str(log), JOB_GATE=str(gate)
+        )
+        # With such a short timeout, an idle thread would take the job from the queue again.
+        with running([*SIDEKIQ, "--concurrency", "1", "--timeout", "1"], variables) as sidekiq:
+            eventually(log.exists, "the job runs")
+            with pytest.raises(TimeoutError):
+                client.acquire("reports", wait_timeout=DEFAULT_LEASE_S + 1)
+            sidekiq.terminate()
+            assert sidekiq.wait(PATIENCE_S) == 0
+        assert client.inspect("reports").holder_count == 0
+    assert len(log.read_text().splitlines()) == 1
+    assert ask_redis(variables["REDIS_URL"], "llen", "queue:default") == "1"
+
+
+def test_a_jobs_own_lease_is_not_renewed(variables: dict[str, str]) -> None:
+    code = f"""
+        ReportJob.sidekiq_options ticketing: {{ key: "reports", lease: {TIME_SCALE} }}
+        Report.define_singleton_method(:build) {{ |token:| sleep 0.1 until Lock.ticket.lost? }}
+        ReportJob.perform_inline
+    """
+    with ServerProcess() as server:
+        assert "LostError" in call(code, {**variables, "TICKETING_URL": server.url}).stderr
+
+
+def without_servers(variables: Mapping[str, str]) -> dict[str, str]:
+    nowhere = f"unix://{Path.cwd()}/nothing"
+    urls = {"REDIS_URL": nowhere, "TICKETING_URL": f"ticketing+{nowhere}"}
+    return {**variables, **urls, "RAILS_ENV": "test"}
+
+
+def test_the_applications_tests_need_no_server(variables: dict[str, str]) -> None:
+    code = """
+        class MailJob < ActiveJob::Base
+          sidekiq_options ticketing: { key: "mail" }
+          def perform = nil
+        end
+        Report.define_singleton_method(:build) do |token:|
+          MailJob.perform_later
+          warn "holding #{Lock.ticket.key} #{Lock.client.inspect("reports").holder_count}"
+        end
+        ReportJob.perform_async
+        ActiveReportJob.perform_later
+        Sidekiq::Testing.fake! { ReportJob.perform_async }
+        ReportJob.drain
+        abort "the ticket was kept" if Lock.ticket
+    """
+    finished = call(TEST_HELPER + code, without_servers(variables))
+    assert finished.returncode == 0, finished.stderr
+    assert re.findall(r"holding (.*)", finished.stderr) == ["reports 1"] * 3
+
+
+@pytest.fixture
+def bank(variables: dict[str, str]) -> Iterator[databases.Session]:
+    """Add DebitJob to the application, and PostgreSQL with a balance of 100 in account 7."""
+    gems = 'gem "activerecord"\ngem "pg"\n'
+    if subprocess.run(["ruby", "-e", gems], check=False).returncode:
+        pytest.skip("Active Record or pg is missing; ./nox -s toolchains installs them")
+    Path("Gemfile").write_text(Path("Gemfile").read_text() + gems)
+    Path("app/jobs/debit_job.rb").write_text(DEBIT_JOB)
+    for model in ("Account", "Debit"):
+        source = f"class {model} < ActiveRecord::Base; end"
+        Path(f"app/models/{model.lower()}.rb").write_text(source)
+    with (
+        databases.running("postgresql") as database,
+        closing(database.connect("READ COMMITTED", {})) as session,
+    ):
+        session.run("CREATE TABLE accounts (id BIGINT PRIMARY KEY, balance BIGINT, fence BIGINT)")
+        session.run("CREATE TABLE debits (order_id BIGINT PRIMARY KEY)")
+        session.run("INSERT INTO accounts VALUES (7, 100, 0)")
+        variables.update(
+            DATABASE_URL="postgresql:///postgres", PGHOST=str(database.folder), PGUSER="postgres"
+        )
+        yield session
+
+
+def test_a_repeated_job_debits_once_with_the_fake(
+    variables: dict[str, str], bank: databases.Session
+) -> None:
+    code = "[1, 1, 2].each { |order| DebitJob.perform_async(7, order, 10) }"
+    finished = call(TEST_HELPER + code, without_servers(variables))
+    assert finished.returncode == 0, finished.stderr
+    assert bank.run("SELECT balance FROM accounts").rows == [(80,)]
+
+
+# In each order, the caller debits 10 itself, and a Sidekiq worker debits another 10.
+ORDERS = {
+    "read before the lock": """
+        Account.find_by!(id: 7)
+        DebitJob.perform_async(7, 1, 10)
+        sleep 0.05 until Debit.uncached { Debit.exists?(1) }
+        DebitJob.perform_inline(7, 2, 10)
+    """,
+    "commit after the release": """
+        Account.transaction do
+          DebitJob.perform_inline(7, 1, 10)
+          DebitJob.perform_async(7, 2, 10)
+          waiting = "SELECT 1 FROM pg_locks WHERE NOT granted"
+          sleep 0.05 until Account.connection.query_value(waiting)
+        end
+    """,
+}
+
+
+@pytest.mark.parametrize("order", ORDERS)
+@pytest.mark.parametrize(("claims", "balance"), [(True, 80), (False, 90)], ids=["page", "control"])
+def test_only_a_job_without_the_claim_loses_a_debit(
+    order: str, claims: bool, balance: int, variables: dict[str, str], bank: databases.Session
+) -> None:
+    if not claims:
+        unclaimed = re.sub(r".*update_all.*\n|, fence: ticket.token", "", DEBIT_JOB)
+        Path("app/jobs/debit_job.rb").write_text(unclaimed)
+    with ServerProcess() as server:
+        variables.update(SCENARIO="none", TICKETING_URL=server.url)
+        with running(SIDEKIQ, variables):
+            # The executor turns on the query cache, as it does for every request and job.
+            finished = call(f"Rails.application.executor.wrap do {ORDERS[order]} end", variables)
+            assert finished.returncode == 0, finished.stderr
+            eventually(lambda: bank.run("SELECT * FROM debits").count == 2, "both jobs commit")
+    assert bank.run("SELECT balance FROM accounts").rows == [(balance,)]

@@ -1,6 +1,7 @@
 require "bundler/setup"
 require "rails"
 require "active_job/railtie"
+require "active_record/railtie" if ENV.key?("DATABASE_URL")
 
 Bundler.require
 

@@ -1,5 +1,6 @@
-class Lock < ActiveSupport::CurrentAttributes
-  attribute :ticket
+class Lock
+  cattr_accessor :client, default: Ticketing.connect(lazy: true, wait_timeout: 10, logger: Sidekiq.logger)
+  thread_cattr_accessor :ticket # Active Job would reset a CurrentAttributes in the middle of a test's job.
 end
 
 # Sidekiq stores a job's options as JSON, which has no durations, symbols or infinity.
@@ -18,16 +19,18 @@ class TicketingOptions
 end
 
 class TicketingMiddleware
-  CLIENT = Ticketing.connect(lazy: true, wait_timeout: 10, logger: Sidekiq.logger)
-
   def self.hold(options)
     return yield unless options
 
     options = TicketingOptions.plain(options)
-    return yield if Lock.ticket && Lock.ticket.key == options[:key]
+    outer = Lock.ticket
+    return yield if outer && outer.key == options[:key]
 
-    CLIENT.acquire(options.delete(:key), **options) do |ticket|
-      Lock.set(ticket: ticket) { yield }
+    Lock.client.acquire(options.delete(:key), **options) do |ticket|
+      Lock.ticket = ticket
+      yield
+    ensure
+      Lock.ticket = outer
     end
   end
 
