@@ -13,11 +13,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from pair import PATIENCE_S
 from ticketing_conformance.polling import eventually
 
 from tools.builds.environments import ROOT
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+# A browser sends Django's token against cross-site requests in both headers.
+PAY = (
+    b"POST /orders/42 HTTP/1.0\r\nHost: localhost\r\n"
+    b"Cookie: csrftoken=%b\r\nX-CSRFToken: %b\r\n\r\n" % (32 * b"a", 32 * b"a")
+)
 _JOB = """
     import os, time
 
@@ -34,17 +40,29 @@ _JOB = """
 """
 
 
+def page_text(page: str) -> str:
+    return (ROOT / "docs/frameworks" / f"{page}.md").read_text("utf-8")
+
+
 def blocks(page: str, language: str = "python") -> list[str]:
     """Return the blocks of code on a page in docs/frameworks."""
-    text = (ROOT / "docs/frameworks" / f"{page}.md").read_text("utf-8")
-    return re.findall(rf"^```{language}\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+    return re.findall(rf"^```{language}\n(.*?)^```$", page_text(page), re.DOTALL | re.MULTILINE)
+
+
+def edited(code: str, *changes: tuple[str, str]) -> str:
+    """Apply each pair of a pattern and its replacement. A pattern must match exactly once."""
+    for pattern, replacement in changes:
+        code, count = re.subn(pattern, replacement, code)
+        assert count == 1, f"{pattern} matches {count} times in\n{code}"
+    return code
 
 
 def snippet(page: str, language: str = "python", index: int = 0) -> str:
-    """Return a block of a page's code, with a lease of two seconds."""
-    code, count = re.subn(r"(lease[= ]|lock_timeout=)\d+", r"\g<1>2", blocks(page, language)[index])
-    assert count == 1
-    return code
+    """Return a block of a page's code, with a renewed lease of two seconds."""
+    code = blocks(page, language)[index]
+    if "lazy=True" in code:
+        return edited(code, ("lazy=True", "lazy=True, lease=2, auto_extend=True"))
+    return edited(code, (r"(lease |lock_timeout=)\d+", r"\g<1>2"))
 
 
 @contextmanager
@@ -66,3 +84,26 @@ def write_modules(folder: Path, **modules: str) -> None:
     """Write these modules, and the module `reports` with the job."""
     for name, code in {"reports": _JOB, **modules}.items():
         (folder / f"{name}.py").write_text(textwrap.dedent(code), encoding="utf-8")
+
+
+def write_django_site(folder: Path, views: str, shop: str, settings: str = "") -> None:
+    """Create the Django page's project, with these modules and further settings."""
+    create = ["sh", "-c", blocks("django", "sh")[0]]
+    subprocess.run(create, cwd=folder, env={"PATH": PATH}, check=True, timeout=PATIENCE_S)
+    write_modules(folder, shop=shop)
+    (folder / "web/views.py").write_text(views)
+    (folder / "web/urls.py").write_text(blocks("django")[1])
+    with (folder / "web/settings.py").open("a") as file:
+        file.write(settings)
+
+
+def check_own_test(page: str, folder: Path, file: str, command: str = "pytest") -> None:
+    """Assert that the test at the end of a page passes without a server, and runs the job once."""
+    (folder / file).write_text(blocks(page)[-1])
+    variables = {
+        "PATH": PATH,
+        "JOB_LOG": "job.log",
+        "TICKETING_URL": f"ticketing+unix://{folder}/no",
+    }
+    subprocess.run(command.split(), cwd=folder, env=variables, check=True, timeout=PATIENCE_S)
+    assert (folder / "job.log").read_text().count("start") == 1

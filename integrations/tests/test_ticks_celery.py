@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
-from python_apps import blocks, celery_variables, write_modules
+from python_apps import blocks, celery_variables, edited, write_modules
 from ticks import Schedule, check_ticks
 
 # The job learns its tick from the clock of the beat that sent it.
@@ -49,8 +49,9 @@ SUPERVISOR = """
 
 @pytest.mark.starts_early
 def test_the_task_runs_once_per_tick(tmp_path: Path) -> None:
-    code, count = re.subn(r"(lease=|delay=|_S = )(\d+)0\b", r"\1\2", "".join(blocks("celery")))
-    assert count == 4
+    code, count = re.subn(r"(delay=|_S = )(\d+)0\b", r"\1\2", "".join(blocks("celery")[:2]))
+    assert count == 3
+    code = edited(code, ("lazy=True", "lazy=True, lease=3, auto_extend=True"))
     code = code.replace("from celery.schedules import", "from seconds import")
     write_modules(tmp_path, tasks=code, reports=REPORTS, seconds=SECONDS)
     worker, beat, _ = (line.strip() for line in blocks("celery", "sh"))

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 import ticketing.sync
 import tooz
-from pair import PATIENCE_S, check_pair
-from python_apps import snippet, write_modules
+from pair import PATIENCE_S, Instance, check_pair
+from python_apps import blocks, check_own_test, snippet, write_modules
 from ticketing_conformance.polling import eventually
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, ServerThread, free_ports, make_certificates
@@ -25,11 +25,12 @@ from tooz.tests import test_coordination as upstream
 Start = Callable[..., Any]
 WORKER = """
     import tooz
-    from page import report
+    from page import report, start_coordinator
 
+    coordinator = start_coordinator()
     while True:
         try:
-            report()
+            report(coordinator)
         except tooz.ToozError:
             pass
 """
@@ -90,6 +91,25 @@ def test_watching_is_refused(start: Start, server: ServerThread, verb: str, even
 def test_two_instances(tmp_path: Path) -> None:
     write_modules(tmp_path, page=snippet("tooz"), worker=WORKER)
     check_pair([sys.executable, "worker.py"], tmp_path, cwd=tmp_path)
+
+
+def test_the_test_on_the_page(tmp_path: Path) -> None:
+    write_modules(tmp_path, job=blocks("tooz")[0])
+    check_own_test("tooz", tmp_path, "test_job.py")
+
+
+def test_a_long_job_keeps_its_lock_until_its_process_ends(
+    start: Start, server: ServerThread, tmp_path: Path
+) -> None:
+    hangs = "import time\ndef build_report(token): time.sleep(3600)"
+    write_modules(tmp_path, page=snippet("tooz"), worker=WORKER, reports=hangs)
+    command, variables = [sys.executable, "worker.py"], {"TICKETING_URL": server.url}
+    lock = start(server.url).get_lock(b"shop/report")
+    with Instance(command, tmp_path, variables, tmp_path / "out") as worker:
+        eventually(lambda: server.counters().tickets)
+        assert not lock.acquire(blocking=3)  # The lease is 2 s.
+        worker.process.terminate()
+        assert lock.acquire(blocking=PATIENCE_S)
 
 
 def test_every_form_of_url(start: Start, tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """Runs the Django and FastAPI recipes. The job ends with its transaction's commit."""
 
 import socket
-import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -9,13 +8,8 @@ from pathlib import Path
 
 import pytest
 from pair import PATIENCE_S, check_pair
-from python_apps import PATH, blocks, snippet, write_modules
+from python_apps import PATH, PAY, blocks, check_own_test, snippet, write_django_site, write_modules
 
-# A browser sends Django's token against cross-site requests in both headers.
-REQUEST = (
-    b"POST /orders/42 HTTP/1.0\r\nHost: localhost\r\n"
-    b"Cookie: csrftoken=%b\r\nX-CSRFToken: %b\r\n\r\n" % (32 * b"a", 32 * b"a")
-)
 DJANGO_SHOP = """
     import time
     from django.db import transaction
@@ -27,6 +21,7 @@ DJANGO_SHOP = """
 """
 FASTAPI_SHOP = """
     import asyncio, contextlib, contextvars
+    from unittest.mock import AsyncMock, Mock
     from reports import record
 
     charged = contextvars.ContextVar("charged")
@@ -39,7 +34,10 @@ FASTAPI_SHOP = """
         finally:
             record("end", charged.get())
 
-    async def charge(order, token):
+    async def get_session():
+        yield Mock(begin=transaction, commit=AsyncMock())
+
+    async def charge(session, order, token):
         charged.set(token)
         record("start", token)
 """
@@ -55,7 +53,7 @@ def check_site(line: str, folder: Path) -> None:
             with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(PATIENCE_S)
                 connection.connect(str(folder / f"web{instance}"))
-                connection.sendall(REQUEST)
+                connection.sendall(PAY)
                 statuses.update(connection.recv(4096).split()[1:2])
 
     variables = {"PATH": PATH, "HOME": str(folder), "XDG_RUNTIME_DIR": str(folder)}
@@ -71,14 +69,9 @@ def check_site(line: str, folder: Path) -> None:
 
 @pytest.mark.parametrize("atomic_requests", [False, True])
 def test_django(tmp_path: Path, atomic_requests: bool) -> None:
-    create, serve = blocks("django", "sh")
-    subprocess.run(["sh", "-c", create], cwd=tmp_path, env={"PATH": PATH}, check=True)
-    write_modules(tmp_path, shop=DJANGO_SHOP)
-    (tmp_path / "web/views.py").write_text(snippet("django"))
-    (tmp_path / "web/urls.py").write_text(blocks("django")[1])
-    if atomic_requests:
-        with (tmp_path / "web/settings.py").open("a") as settings:
-            settings.write('DATABASES["default"]["ATOMIC_REQUESTS"] = True\n')
+    settings = f'DATABASES["default"]["ATOMIC_REQUESTS"] = {atomic_requests}'
+    write_django_site(tmp_path, snippet("django"), DJANGO_SHOP, settings)
+    _, serve = blocks("django", "sh")
     check_site(f"{serve.strip()} --bind unix:web$INSTANCE", tmp_path)
 
 
@@ -86,3 +79,13 @@ def test_fastapi(tmp_path: Path) -> None:
     write_modules(tmp_path, main=snippet("fastapi"), shop=FASTAPI_SHOP)
     (serve,) = blocks("fastapi", "sh")
     check_site(f"{serve.strip()} --uds web$INSTANCE", tmp_path)
+
+
+def test_the_test_on_the_django_page(tmp_path: Path) -> None:
+    write_django_site(tmp_path, blocks("django")[0], DJANGO_SHOP)
+    check_own_test("django", tmp_path, "web/tests.py", "python manage.py test")
+
+
+def test_the_test_on_the_fastapi_page(tmp_path: Path) -> None:
+    write_modules(tmp_path, main=blocks("fastapi")[0], shop=FASTAPI_SHOP)
+    check_own_test("fastapi", tmp_path, "test_main.py")

@@ -137,6 +137,7 @@ TOOLS = (
         ("ruby", "ruby-minitest", "ruby-async", "bundler", "rubocop", "yard"),
     ),
     Tool("Sidekiq", "its recipe", "sidekiq", ("ruby-sidekiq", "ruby-railties", "ruby-activejob")),
+    Tool("Active Record", "its recipe", "/usr/share/doc/ruby-pg", ("ruby-activerecord", "ruby-pg")),
     Tool("Java", "the Java client", "javac", ("openjdk-17-jdk-headless",)),
     Tool("Maven", "tests and package of the Java client", "mvn", ("maven",)),
     Tool("GnuPG", "signing of the Java packages", "gpg-agent", ("gnupg",)),

@@ -1,0 +1,229 @@
+"""Runs the Django and FastAPI recipes on PostgreSQL, with callers that overlap or leave.
+
+`charge` uses no fence here, because a claim would hide a commit that comes after the release.
+"""
+
+import socket
+from contextlib import ExitStack
+
+import pytest
+import ticketing.sync
+import two_debits
+from pair import PATIENCE_S, Instance
+from python_apps import PATH, PAY, blocks, edited, page_text, write_django_site, write_modules
+from ticketing_conformance.polling import eventually
+from ticketing_conformance.time_scale import TIME_SCALE
+from two_debits import BOTH_DEBITS, DJANGO_MODEL, NO_DEBIT, ONE_DEBIT, SQLALCHEMY_MODEL
+
+account, database = two_debits.account, two_debits.database
+pytestmark = pytest.mark.xdist_group("web requests")
+
+DJANGO_SETTINGS = """
+DATABASES["default"] = dict(
+    ENGINE="django.db.backends.postgresql", NAME="postgres", ATOMIC_REQUESTS=True
+)
+"""
+DJANGO_SHOP = f"""{DJANGO_MODEL}
+def charge(order_id, token, account=None):
+    account = account or Account.objects.get(id=order_id)
+    account.balance -= 10
+    account.save()
+"""
+FASTAPI_SHOP = f"""{SQLALCHEMY_MODEL}
+import asyncio, gc
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+gc.disable()  # A quiet application may not collect an abandoned generator for a long time.
+sessions = async_sessionmaker(create_async_engine("postgresql+psycopg://"), expire_on_commit=False)
+
+async def get_session():
+    async with sessions() as session:
+        earlier = await session.get(Account, 42)
+        yield session
+        await session.commit()
+
+async def charge(session, order_id, token):
+    account = await session.get(Account, order_id)
+    account.balance -= 10
+
+async def export_rows():
+    while True:
+        yield bytes(2**22)  # One row fills the socket's buffers.
+        await asyncio.sleep(0)
+"""
+EXPORT = b"GET /export HTTP/1.1\r\nHost: localhost\r\n\r\n"
+MIDDLEWARE = (
+    r"\Z",
+    """
+@app.middleware("http")
+async def pass_on(request, call_next):
+    return await call_next(request)
+""",
+)
+
+CLASS_DECORATOR = '@method_decorator(transaction.non_atomic_requests, name="dispatch")'
+VIEW_SET = (
+    r"\Z",
+    """
+from django.utils.decorators import method_decorator
+from rest_framework.viewsets import ViewSet
+
+class Orders(ViewSet):
+    create = staticmethod(pay)
+
+pay = Orders.as_view({"post": "create"})
+""",
+)
+DECORATED = ("class Orders", f"{CLASS_DECORATOR}\nclass Orders")
+EARLY_READ = ("    try:", "    import shop; earlier = shop.Account.objects.get(id=42)\n    try:")
+CASES = {
+    "django": ("django", [EARLY_READ], BOTH_DEBITS),
+    "django, the earlier object": (
+        "django",
+        [EARLY_READ, ("ticket.token", "ticket.token, earlier")],
+        ONE_DEBIT,
+    ),
+    "view set": ("django", [VIEW_SET, DECORATED], BOTH_DEBITS),
+    "view set, late commit": ("django", [VIEW_SET, ("durable=True", "")], ONE_DEBIT),
+    "fastapi": ("fastapi", [], BOTH_DEBITS),
+    "fastapi, nothing expired": ("fastapi", [(r"session.expire_all\(\)", "")], ONE_DEBIT),
+    "fastapi, late commit": ("fastapi", [(r", session.begin\(\)", "")], ONE_DEBIT),
+}
+
+
+class Site:
+    """A page's application, which listens on a Unix socket."""
+
+    def __init__(self, folder, account, stack):
+        self.folder, self.account, self.stack = folder, account, stack
+
+    def start(self, page, changes=(), shop_changes=(), options=""):
+        changes = [*changes, ("wait_timeout=5", f"wait_timeout={PATIENCE_S}")]
+        if page == "django":
+            views = edited(blocks(page)[0], *changes)
+            write_django_site(
+                self.folder, views, edited(DJANGO_SHOP, *shop_changes), DJANGO_SETTINGS
+            )
+            options += " --bind unix:socket"
+        else:
+            main = edited("".join(blocks(page)[:2]), *changes)
+            write_modules(self.folder, main=main, shop=edited(FASTAPI_SHOP, *shop_changes))
+            options += " --uds socket"
+        command = ["sh", "-c", f"exec {blocks(page, 'sh')[-1].strip()} {options}"]
+        variables = {"PATH": PATH, "HOME": str(self.folder), "XDG_RUNTIME_DIR": str(self.folder)}
+        self.instance = self.stack.enter_context(
+            Instance(command, self.folder, variables | self.account.variables, self.folder / "out")
+        )
+        self.instance.wait_for("Booting worker|Uvicorn running")
+
+    def send(self, request):
+        connection = self.stack.enter_context(socket.socket(socket.AF_UNIX))
+        connection.settimeout(PATIENCE_S)
+        connection.connect(str(self.folder / "socket"))
+        connection.sendall(request)
+        return connection
+
+    def pay(self):
+        with self.send(PAY) as connection:
+            return status(connection)
+
+
+def status(connection):
+    return int(connection.recv(4096).split()[1])
+
+
+def wait_for_release(server):
+    eventually(lambda: server.counters().tickets == 0, "the release")
+    assert not server.counters().tickets_ended["lease_over"]
+
+
+@pytest.fixture
+def site(tmp_path, account):
+    with ExitStack() as stack:
+        yield Site(tmp_path, account, stack)
+
+
+@pytest.mark.parametrize(("page", "changes", "balance"), CASES.values(), ids=CASES)
+def test_only_the_wrong_ways_lose_a_debit(site, account, page, changes, balance):
+    site.start(page, changes)
+    assert account.debit_twice(site.pay) == [204, 204]
+    assert account.balance() == balance
+
+
+def test_django_refuses_an_outer_transaction(site, account):
+    assert CLASS_DECORATOR in page_text("django")
+    site.start("django", [VIEW_SET])
+    assert (site.pay(), account.balance()) == (500, NO_DEBIT)
+    site.instance.wait_for("RuntimeError: A durable atomic block cannot be nested")
+
+
+def test_fastapi_refuses_an_outer_transaction(site, account):
+    site.start("fastapi", shop_changes=[(r"sessions\(\)", "sessions.begin()")])
+    assert (site.pay(), account.balance()) == (500, NO_DEBIT)
+    site.instance.wait_for("InvalidRequestError")
+
+
+@pytest.mark.parametrize("page", ["django", "fastapi"])
+def test_a_request_outlasts_its_caller_and_sigterm(site, account, page):
+    site.start(page)
+    with account.commits_stopped():
+        with site.send(PAY):
+            eventually(account.waiters)
+        site.instance.process.terminate()
+        site.instance.wait_for("Handling signal: term|Waiting for (background tasks|connections)")
+        assert account.server.counters().tickets == 1
+    wait_for_release(account.server)
+    assert account.balance() == ONE_DEBIT
+
+
+def test_the_timeout_of_gunicorn_rolls_back_and_releases(site, account):
+    hangs = (r"\Z", "    import time; print('saved', flush=True); time.sleep(3600)")
+    site.start("django", shop_changes=[hangs], options=f"--timeout {3 * TIME_SCALE:.0f}")
+    site.send(PAY)
+    site.instance.wait_for("(?s)saved.*WORKER TIMEOUT")
+    wait_for_release(account.server)
+    assert account.balance() == NO_DEBIT
+
+
+@pytest.mark.parametrize("changes", [[], [MIDDLEWARE]], ids=["plain", "middleware"])
+def test_a_stream_holds_its_key_until_the_browser_leaves(site, account, changes):
+    site.start("fastapi", [('"export", ', '"export", wait_timeout=0, '), *changes])
+    with site.send(EXPORT) as browser:
+        assert status(browser) == 200
+        assert status(site.send(EXPORT)) == 503
+    wait_for_release(account.server)
+
+
+@pytest.mark.parametrize("changes", [[], [MIDDLEWARE]], ids=["plain", "middleware"])
+def test_a_stream_that_nobody_reads_ends_with_its_lease(site, account, changes):
+    site.start("fastapi", [("lease=600", f"lease={TIME_SCALE}"), *changes])
+    browser = site.send(EXPORT)
+    assert status(browser) == 200
+    eventually(lambda: account.server.counters().tickets == 0, "the end of the lease")
+    with browser.makefile("rb") as response:
+        rest = response.read(2**26)
+    looks_complete = rest.endswith(b"\r\n0\r\n\r\n")
+    assert looks_complete == (MIDDLEWARE in changes)
+    assert len(rest) < 2**26
+    site.instance.wait_for("LostError")
+
+
+def test_a_lock_in_the_generator_outlasts_the_browser(site, account):
+    route = f"""
+@app.get("/export")
+async def export(locks: Locks):
+    async def rows():
+        async with locks.acquire("export", lease={TIME_SCALE}, auto_extend=True):
+            while True:
+                yield bytes(2**22)
+
+    return StreamingResponse(rows())
+"""
+    site.start("fastapi", [(r"(?s)@app.get.*", route), MIDDLEWARE])
+    with site.send(EXPORT) as browser, browser.makefile("rb") as response:
+        assert response.read(4096).endswith(b"\0")
+    with (
+        ticketing.sync.connect(account.server.url) as client,
+        pytest.raises(ticketing.WaitTimeoutError),
+    ):
+        client.acquire("shop/export", wait_timeout=2 * TIME_SCALE)
