@@ -30,6 +30,8 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     assert str(token) in reader.admin(leader, r"tickets --key 'hel\x64'")
     reader.understands(r"\xNN")
     assert len(json.loads(reader.admin(leader, "--json waiters --all"))["waiters"]) == 1
+    (ticket,) = json.loads(reader.admin(leader, "--json tickets"))["tickets"]
+    assert ticket["last_name"], "the command that acquired it has ended"
     reader.admin(leader, f"force-release held {token} --reason hangs")
     eventually((site.office.home / "next").read_text, "the waiter gets the key")
     assert "hangs" in leader.log

@@ -111,6 +111,7 @@ pub fn ticket(ticket: &Ticket, knows_clients: bool) -> Object {
         .with("client", client(ticket.owner))
         .with("label", escaped(&ticket.name))
         .with("peer", escaped(&ticket.peer))
+        .with("last_label", escaped(&ticket.last_name))
         .with("connected", knows_clients.then_some(ticket.connected))
         .with("held_s", seconds(ticket.held_ms))
         .with("left_s", seconds(ticket.left_ms));
@@ -128,6 +129,7 @@ pub fn waiter(waiter: &Waiter) -> Object {
         .with("client", client(waiter.owner))
         .with("label", escaped(&waiter.name))
         .with("peer", escaped(&waiter.peer))
+        .with("last_label", escaped(&waiter.last_name))
         .with("state", state)
         .with("waited_s", seconds(waiter.waited_ms))
         .with("left_s", waiter.left_ms.map(seconds));

@@ -151,6 +151,7 @@ class Ticket(_Message):
     held_ms: int
     left_ms: int
     limit: int
+    last_name: str
     def __init__(
         self,
         *,
@@ -163,6 +164,7 @@ class Ticket(_Message):
         held_ms: int | None = ...,
         left_ms: int | None = ...,
         limit: int | None = ...,
+        last_name: str | None = ...,
     ) -> None: ...
 
 class Waiter(_Message):
@@ -179,6 +181,7 @@ class Waiter(_Message):
     waited_ms: int
     left_ms: int
     limit: int
+    last_name: str
     def __init__(
         self,
         *,
@@ -191,6 +194,7 @@ class Waiter(_Message):
         waited_ms: int | None = ...,
         left_ms: int | None = ...,
         limit: int | None = ...,
+        last_name: str | None = ...,
     ) -> None: ...
 
 class ListTicketsRequest(_Message):

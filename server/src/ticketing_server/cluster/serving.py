@@ -369,6 +369,10 @@ class Serving(BaseDispatcher):
         connection = super().connection_of(client)
         return connection if connection is not None and connection.serves else None
 
+    def last_label_of(self, client: bytes) -> str:
+        """Return "" on a follower, because live clients leave it for the leader."""
+        return super().last_label_of(client) if self.leading_term else ""
+
     # The leader
 
     def update_leader(self, now_ns: int) -> None:

@@ -501,6 +501,10 @@ class BaseDispatcher(Inspectable):
         """Return a client's current connection, or None."""
         return self._clients.get(client)
 
+    def last_label_of(self, client: bytes) -> str:
+        """Return the label that a client had when it last left, or "" if that is unknown."""
+        return self._departures.fields(client).get("label", "")
+
     def _event(self, name: str, **fields: object) -> None:
         if len(self._events) < _EVENTS_MAX:
             self._events.append(Event(name, fields))

@@ -97,6 +97,8 @@ class TicketInfo(NamedTuple):
     """The time until the ticket's lease ends."""
     limit: int = 1
     """How many holders the ticket tolerates: 1 if exclusive, `HOLDER_LIMIT_SHARED` for a reader."""
+    last_label: str = ""
+    """The label of the client's last connection, if that has ended and is remembered."""
 
 
 class WaiterInfo(NamedTuple):
@@ -121,6 +123,8 @@ class WaiterInfo(NamedTuple):
     left_ns: int | None
     """The time until the waiter times out, or None if it has no timeout."""
     limit: int = 1
+    last_label: str = ""
+    """The label of the client's last connection, if that has ended and is remembered."""
 
 
 class KeyRow(NamedTuple):

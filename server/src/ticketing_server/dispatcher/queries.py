@@ -61,6 +61,10 @@ class Inspectable(ABC):
     def connection_of(self, client: bytes) -> Connection | None:
         """Return a client's current connection, or None."""
 
+    @abstractmethod
+    def last_label_of(self, client: bytes) -> str:
+        """Return the label that a client had when it last left, or "" if that is unknown."""
+
     def walk(
         self, what: Literal["tickets", "waiters"], after: int, limit: int, key: bytes | None = None
     ) -> Iterator[Page | None]:
@@ -294,6 +298,7 @@ def _ticket_info(dispatcher: Inspectable, ticket: TicketRecord) -> TicketInfo:
         max(0, dispatcher.now_ns - ticket.began_ns),
         max(0, ticket.ends_ns - dispatcher.now_ns),
         ticket.limit,
+        "" if connection else dispatcher.last_label_of(ticket.client),
     )
 
 
@@ -317,6 +322,7 @@ def _waiter_info(dispatcher: Inspectable, waiter: WaiterRecord) -> WaiterInfo:
         max(0, dispatcher.now_ns - waiter.arrived_ns),
         None if waiter.ends_ns is None else max(0, waiter.ends_ns - dispatcher.now_ns),
         waiter.limit,
+        "" if connection else dispatcher.last_label_of(waiter.client),
     )
 
 

@@ -13,6 +13,7 @@ READS = frozenset(
         "counters",
         "find_keys",
         "key_row",
+        "last_label_of",
         "overview",
         "part_bytes",
         "walk",

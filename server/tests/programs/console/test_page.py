@@ -266,6 +266,7 @@ def test_keys_and_labels_stay_text(program: list[str], browser: Any) -> None:
         assert page.locator("main img, main script").count() == 0
         holder.close()
         sync_api.expect(page.locator(".holder")).to_contain_text("disconnected")
+        assert "<script>document.title='owned'</script>" in page.locator(".holder").inner_text()
         waiter.close()
         opened.close()
 

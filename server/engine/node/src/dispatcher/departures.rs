@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Identity;
+use super::{Dispatcher, Identity};
 use crate::logger::{Fields, Value};
 
 /// The number of clients to remember, unless the limit on connections is higher.
@@ -44,6 +44,13 @@ impl Departures {
     pub fn fields(&self, client: u64) -> Fields {
         let Some(Departure { label, peer, reason, .. }) = self.clients.get(&client) else { return Fields::new() };
         vec![("peer", Value::text(peer)), ("label", Value::text(label)), ("disconnected", Value::text(reason))]
+    }
+}
+
+impl<S, M> Dispatcher<S, M> {
+    /// Return the label that a client had when it last left.
+    pub fn last_label_of(&self, client: u64) -> Option<&str> {
+        self.departures.clients.get(&client).map(|departure| &*departure.label)
     }
 }
 

@@ -125,6 +125,7 @@ pub fn ticket(core: &impl Backend, number: u32, now: u64) -> pb::Ticket {
         held_ms: now.saturating_sub(ticket.began_ns) / MS,
         left_ms: table.lease_end(number).saturating_sub(now) / MS,
         limit: ticket.keys.limit().into(),
+        last_name: if connection.is_some() { String::new() } else { last_name(core, ticket.client) },
     }
 }
 
@@ -148,6 +149,7 @@ pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
         waited_ms: now.saturating_sub(waiter.arrived_ns) / MS,
         left_ms: waiter.wait_end_ns.map(|end_ns| end_ns.saturating_sub(now) / MS),
         limit: waiter.keys.limit().into(),
+        last_name: if connection.is_some() { String::new() } else { last_name(core, waiter.client) },
     }
 }
 
@@ -157,4 +159,9 @@ fn keys(table: &Table, names: &Names) -> Vec<Vec<u8>> {
 
 fn name_and_peer<S>(connection: Option<&Connection<S>>) -> (String, String) {
     connection.and_then(|it| Some((it.identity.as_ref()?.label.clone(), it.peer.clone()))).unwrap_or_default()
+}
+
+/// A follower names nobody, because live clients leave it for the leader.
+fn last_name(core: &impl Backend, client: u64) -> String {
+    core.view().last_label_of(client).filter(|_| core.knows_clients()).unwrap_or_default().into()
 }

@@ -179,6 +179,8 @@ pub struct Ticket {
     pub left_ms: u64,
     #[prost(uint32, tag = "9")]
     pub limit: u32,
+    #[prost(string, tag = "10")]
+    pub last_name: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -201,6 +203,8 @@ pub struct Waiter {
     pub left_ms: Option<u64>,
     #[prost(uint32, tag = "9")]
     pub limit: u32,
+    #[prost(string, tag = "10")]
+    pub last_name: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, prost::Enumeration)]

@@ -94,6 +94,10 @@ pub trait Listed: Sized {
     }
 }
 
+fn client_name(name: &str, last_name: &str) -> String {
+    label(if name.is_empty() { last_name } else { name })
+}
+
 fn keys_json(keys: &[Vec<u8>]) -> Vec<String> {
     keys.iter().map(|key| json_word(key)).collect()
 }
@@ -104,7 +108,8 @@ impl Listed for Ticket {
 
     fn cells(&self) -> Vec<String> {
         let (held, left, peer) = (duration(self.held_ms), duration(self.left_ms), readable(self.peer.as_bytes()));
-        vec![self.token.to_string(), held, left, label(&self.name), or_dash(peer), self.owner.to_string()]
+        let name = client_name(&self.name, &self.last_name);
+        vec![self.token.to_string(), held, left, name, or_dash(peer), self.owner.to_string()]
     }
 
     fn keys_and_limit(&self) -> (&[Vec<u8>], u32) {
@@ -117,7 +122,11 @@ impl Listed for Ticket {
             .with("keys", keys_json(&self.keys))
             .with("client_id", self.owner.to_string())
             .with("connected", self.connected)
-            .with_all([("name", escape(&self.name)), ("peer", escape(&self.peer))])
+            .with_all([
+                ("name", escape(&self.name)),
+                ("peer", escape(&self.peer)),
+                ("last_name", escape(&self.last_name)),
+            ])
             .with_all([("held_ms", self.held_ms), ("left_ms", self.left_ms)])
     }
 }
@@ -132,7 +141,7 @@ impl Listed for Waiter {
             name(STATES, self.state).unwrap_or("?").into(),
             duration(self.waited_ms),
             self.left_ms.map_or("no end".into(), duration),
-            label(&self.name),
+            client_name(&self.name, &self.last_name),
             or_dash(readable(self.peer.as_bytes())),
             self.owner.to_string(),
         ]
@@ -148,7 +157,11 @@ impl Listed for Waiter {
             .with("keys", keys_json(&self.keys))
             .with("client_id", self.owner.to_string())
             .with("state", name(STATES, self.state))
-            .with_all([("name", escape(&self.name)), ("peer", escape(&self.peer))])
+            .with_all([
+                ("name", escape(&self.name)),
+                ("peer", escape(&self.peer)),
+                ("last_name", escape(&self.last_name)),
+            ])
             .with_all([("waited_ms", Some(self.waited_ms)), ("left_ms", self.left_ms)])
     }
 }

@@ -42,7 +42,7 @@ export const sharing = ({ limit, shared }) => (shared ? "reader" : limit > 1 ? `
 
 // Splits a label such as "checkout-api-2;python/0.1.0" into the client's name and its language.
 export function client(item) {
-  const label = readable(item.label).replace(DECEPTIVE, (found, hidden) => (hidden ? escaped(found) : found));
+  const label = readable(item.label || item.last_label || "").replace(DECEPTIVE, (found, hidden) => (hidden ? escaped(found) : found));
   const at = label.lastIndexOf(";");
   if (at < 0) return { name: label || `client ${item.client}`, language: "" };
   const [language] = label.slice(at + 1).split("/");
