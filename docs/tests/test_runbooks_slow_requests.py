@@ -67,5 +67,5 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     assert prometheus.expect("TicketingLeasesRunOut")["runbook_url"].endswith("#leases-run-out")
     expect(" lease_over keys=orders/killed ", " label=killed;", " disconnected=eof ")
     expect(" lease_over keys=orders/stopped ", " label=stopped;", " disconnected=idle_timeout ")
-    # The tests named test_slow_holds.py in server/tests have the other reasons, and the setting.
-    reader.understands("operator", "other_client", "cancelled", "--log-slow-holds 0")
+    # The tests named test_slow_holds.py in server/tests have the other reasons, and the rest.
+    reader.understands("operator", "other_client", "cancelled", "repeats", "--log-slow-holds 0")

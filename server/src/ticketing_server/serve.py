@@ -28,6 +28,7 @@ from ticketing_server.driver.guard import guard
 from ticketing_server.driver.logger import Logger
 from ticketing_server.driver.peers.keys import Keyring
 from ticketing_server.driver.process import EXIT_BUG, EXIT_DISK
+from ticketing_server.driver.repeats import Repeats
 from ticketing_server.driver.table_choice import choose_table
 from ticketing_server.protocol.formats_gen import IDENTITY_FILE
 from ticketing_server.reloader import Reloader
@@ -109,6 +110,7 @@ class Service:
         self._host = self._make_host()
         self.admin = self._make_admin()
         self._top_secrets = TopSecrets(log, self.server.dispatcher.usage, self._run)
+        self._repeats = Repeats()
         self._history = History()
         self._console_actions = ConsoleActions(
             Actions(self._host), settings.admin_secrets, self._on_http_denied
@@ -396,7 +398,7 @@ class Service:
             await asyncio.sleep(INTERVAL_S)
 
     def _on_event(self, event: Event) -> None:
-        log_dispatcher_event(self.log, event, time.monotonic(), self._top_secrets)
+        log_dispatcher_event(self.log, event, time.monotonic(), self._top_secrets, self._repeats)
 
     def _on_http_denied(self, reason: str, request: Request) -> None:
         fields = {"path": request.path.partition("?")[0], "host": request.headers.get("host", "")}

@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Iterator
 
 from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.logger import Logger, Value
+from ticketing_server.driver.repeats import Repeats
 from ticketing_server.driver.walker import Walker
 from ticketing_server.table.reports import GRACE_TOO_SHORT, SLOW_HOLD, WAITER_GAVE_UP, Event
 
@@ -89,12 +90,22 @@ def _top(usage: Usage) -> dict[str, Value]:
 
 
 def log_dispatcher_event(
-    log: Logger, event: Event, now_s: float, top: TopSecrets | None = None
+    log: Logger,
+    event: Event,
+    now_s: float,
+    top: TopSecrets | None = None,
+    repeats: Repeats | None = None,
 ) -> None:
     """Write an event to the log. `now_s` is the current monotonic time in seconds."""
     level = _LEVELS.get(event.name, "warning")
+    if not log.writes(level):
+        return
     # Check the rate limit first, because most events in a burst are never written.
-    if not log.writes(level) or (added := log.admit(now_s, event.name)) is None:
+    if repeats is not None and event.name in (SLOW_HOLD, WAITER_GAVE_UP):
+        added = repeats.admit(log, event, now_s)
+    else:
+        added = log.admit(now_s, event.name)
+    if added is None:
         return
     fields: dict[str, Value] = {}
     text = _TEXTS.get(event.name, "")

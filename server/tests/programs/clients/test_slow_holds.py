@@ -9,6 +9,7 @@ import json
 import re
 import socket
 import struct
+import time
 from pathlib import Path
 
 import pytest
@@ -90,9 +91,46 @@ def test_a_crowd_before_a_semaphore_names_its_oldest_holder(program: list[str]) 
             other.execute(frame(c.OP_ACQUIRE_LIMITED, at, wait) for at in range(2, 202))
             other.execute(cancel(at, b"pool") for at in range(2, 202))
         lines = [json.loads(line) for line in whole_log(server, BOTH)]
-    assert 20 <= len(lines) < 200, "the rate limit applies"
     assert {(*line["keys"], line["label"]) for line in lines} == {("pool", "first")}
     assert {line["reason"] for line in lines} == {"timed_out", "cancelled"}
+
+
+def test_a_busy_semaphore_hides_no_other_holder(program: list[str], mode: dict[str, str]) -> None:
+    wait = struct.pack("!IIH", HOUR_MS, HOUR_MS, 50) + b"pool"
+    with Server(program, log_slow_holds="1ms", **mode) as server:
+        with connect(server, 1) as holder, connect(server, 2) as waiter:
+            holder.execute(share(at, b"pool", 50) for at in range(1, 51))
+            waiter.execute(frame(c.OP_ACQUIRE_LIMITED, at, wait) for at in range(1, 101))
+            give_up(waiter, b"pool", 20)
+            waiter.execute(cancel(at, b"pool") for at in range(51, 101))
+            holder.execute(cancel(at, b"pool") for at in range(1, 51))
+        make_others_wait(server)
+        lines = whole_log(server, BOTH)
+    for event in (" slow_hold ", " waiter_gave_up "):
+        assert sum(event in line and "nightly job" in line for line in lines) == 1
+        # Each further line needs a hold that is twice as long.
+        assert 1 <= sum(f"{event}keys=pool " in line for line in lines) < 15
+
+
+def test_a_hold_that_has_doubled_is_logged_with_the_count_of_repeats(program: list[str]) -> None:
+    with Server(program, log_slow_holds="1ms", log_format="json", keepalive="1h") as server:
+        with connect(server, HOLDER) as holder, connect(server, 8) as waiter:
+            began_s = time.monotonic()
+            holder.hold(b"key")
+            list(waiter.ask([acquire(at, b"key", wait_ms=20) for at in range(1, 51)]))
+            give_up(waiter, b"key", round(2_000 * (time.monotonic() - began_s)))
+        lines = [json.loads(line) for line in whole_log(server, BOTH)]
+    assert 2 <= len(lines) < 15
+    assert len(lines) + sum(line.get("repeats", 0) for line in lines) == 51
+
+
+def test_the_rate_limit_applies_to_different_keys(program: list[str]) -> None:
+    keys = {at: b"key-%d" % at for at in range(1, 201)}
+    with Server(program, log_slow_holds="1ms") as server:
+        with connect(server, HOLDER) as holder, connect(server, 8) as waiter:
+            holder.execute(acquire(at, key) for at, key in keys.items())
+            list(waiter.ask([acquire(at, key, wait_ms=20) for at, key in keys.items()]))
+        assert 20 <= len(whole_log(server, BOTH)) < 200
 
 
 def test_a_holder_that_has_disconnected_is_named(program: list[str], mode: dict[str, str]) -> None:

@@ -41,20 +41,25 @@ impl<S, M: Mode> Dispatcher<S, M> {
             }
             Event::Forbidden(keys, client) => ("request_forbidden", "", keys, None, client, None),
         };
-        self.log.limited(now, level, name, text, || {
-            let mut fields = vec![("keys", Value::List(keys))];
-            fields.extend(token.map(|token| ("token", Value::plain(token))));
-            fields.push(("client_id", Value::plain(client)));
-            fields.extend(held_ns.map(|held_ns| ("held_s", Value::seconds(held_ns))));
-            fields.extend(reason.map(|reason| ("reason", Value::text(reason))));
-            if let Some(&handle) = self.clients.get(&client) {
-                let about_client = self.connections[handle].fields();
-                let shown = if token.is_some() { &["peer", "label"][..] } else { &["label", "peer", "secret"] };
-                fields.extend(shown.iter().filter_map(|name| about_client.iter().find(|it| it.0 == *name).cloned()));
-            } else {
-                fields.extend(self.departures.fields(client));
-            }
-            fields
-        });
+        let rate_limit = || self.log.allow(now, level, name);
+        let allowed = match reason.zip(held_ns) {
+            Some((reason, held_ns)) => self.repeats.allow((name, &keys, reason), held_ns, now, rate_limit),
+            None => rate_limit(),
+        };
+        let Some(last) = allowed else { return };
+        let mut fields = vec![("keys", Value::List(keys))];
+        fields.extend(token.map(|token| ("token", Value::plain(token))));
+        fields.push(("client_id", Value::plain(client)));
+        fields.extend(held_ns.map(|held_ns| ("held_s", Value::seconds(held_ns))));
+        fields.extend(reason.map(|reason| ("reason", Value::text(reason))));
+        if let Some(&handle) = self.clients.get(&client) {
+            let about_client = self.connections[handle].fields();
+            let shown = if token.is_some() { &["peer", "label"][..] } else { &["label", "peer", "secret"] };
+            fields.extend(shown.iter().filter_map(|name| about_client.iter().find(|it| it.0 == *name).cloned()));
+        } else {
+            fields.extend(self.departures.fields(client));
+        }
+        fields.extend(last);
+        self.log.always(level, name, text, fields);
     }
 }

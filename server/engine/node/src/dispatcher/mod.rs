@@ -12,6 +12,7 @@ mod departures;
 mod events;
 mod interface;
 mod memory;
+mod repeats;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -30,6 +31,7 @@ pub use self::connection::{Connection, Identity, State};
 use self::departures::Departures;
 pub use self::interface::{Limits, Mode, Secret};
 pub use self::memory::{Memory, MemoryDispatcher};
+use self::repeats::Repeats;
 pub use self::totals::Totals;
 use crate::frames::{self, Authority, Refusal, NONCE_BYTES};
 use crate::logger::{Fields, Level, Logger, Value};
@@ -83,6 +85,7 @@ pub struct Dispatcher<S, M> {
     /// The handle of each connected client.
     pub(crate) clients: HashMap<u64, u32>,
     departures: Departures,
+    repeats: Repeats,
     timers: BTreeSet<(u64, u32)>,
     ending: Vec<Ending>,
     with_news: VecDeque<u32>,
@@ -122,6 +125,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             secrets: if secrets.is_empty() { vec![Secret::empty()] } else { secrets },
             clients: HashMap::new(),
             departures: Departures::default(),
+            repeats: Repeats::default(),
             timers: BTreeSet::new(),
             ending: Vec::new(),
             with_news: VecDeque::new(),

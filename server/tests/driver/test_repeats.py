@@ -1,0 +1,46 @@
+"""Tests which lines about slow holds count as repeats."""
+
+from __future__ import annotations
+
+import pytest
+from ticketing_server.driver.logger import BURST_LINES, Logger
+from ticketing_server.driver.repeats import REMEMBERED_MAX, Repeats
+from ticketing_server.table.reports import Event
+
+
+@pytest.fixture
+def admit():
+    repeats, log = Repeats(), Logger(print)
+
+    def call(now_s, key=0, held_ns=10, name="slow_hold", reason="released"):
+        fields = {"keys": (b"%d" % key,), "held_ns": held_ns, "reason": reason}
+        return repeats.admit(log, Event(name, fields), now_s)
+
+    return call
+
+
+def test_a_line_returns_after_a_minute(admit) -> None:
+    added = [admit(now_s) for now_s in (0, 1, 59.9, 60, 120)]
+    assert added == [{}, None, None, {"repeats": 2}, {}]
+
+
+def test_a_line_returns_if_the_hold_has_doubled(admit) -> None:
+    added = [admit(0, held_ns=held_ns) for held_ns in (10, 5, 19, 20, 39)]
+    assert added == [{}, None, None, {"repeats": 2}, None]
+
+
+@pytest.mark.parametrize("other", [{"key": 1}, {"reason": "operator"}, {"name": "waiter_gave_up"}])
+def test_another_subject_is_no_repeat(admit, other) -> None:
+    assert [admit(0), admit(0, **other), admit(0)] == [{}, {}, None]
+
+
+def test_a_line_that_the_rate_limit_omits_is_not_remembered(admit) -> None:
+    for key in range(1, BURST_LINES + 1):
+        admit(0, key)
+    assert [admit(0), admit(1)] == [None, {"suppressed": 1}]
+
+
+def test_the_oldest_line_is_forgotten(admit) -> None:
+    for key in range(REMEMBERED_MAX + 1):
+        assert [admit(key, key), admit(key, key)] == [{}, None]
+    assert [admit(1_000, 1), admit(1_000, 0)] == [{"repeats": 1}, {}]
