@@ -39,6 +39,12 @@ def tls_reason(error: Exception) -> str:
         return f"the certificate was rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:
         return f"the TLS handshake failed: {error.reason.lower().replace('_', ' ')}"
+    # This is how the event loop reports `ssl_handshake_timeout`.
+    if isinstance(error, ConnectionAbortedError) and error.errno is None:
+        return "the TLS handshake timed out; check the network, and the load on both nodes"
     if isinstance(error, OSError) and not isinstance(error, HANG_UPS):
         return explain(error)
-    return "the TLS handshake failed; both nodes need --peer-tls-*, with the same authority"
+    return (
+        "the TLS handshake failed: the peer hung up;"
+        " its log says whether it timed out or has other TLS settings"
+    )

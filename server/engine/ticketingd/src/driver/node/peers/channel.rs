@@ -16,7 +16,9 @@ const SILENT_BEATS_MAX: u32 = 8;
 const EARLY_FRAMES_MAX: usize = 1024;
 /// An idle connection gives back an output buffer that is larger than this.
 const KEPT_BYTES: usize = 128 << 10;
-const TLS_FAILED: &str = "the TLS handshake failed; both nodes need --peer-tls-*, with the same authority";
+const TLS_TIMED_OUT: &str = "the TLS handshake timed out; check the network, and the load on both nodes";
+const TLS_HUNG_UP: &str =
+    "the TLS handshake failed: the peer hung up; its log says whether it timed out or has other TLS settings";
 
 /// Why a connection can't go on.
 pub enum Trouble {
@@ -110,7 +112,7 @@ impl Channel {
     /// Close the connection, because its deadline has passed.
     pub fn time_out(&mut self) {
         if self.socket.is_securing() {
-            self.tls_failure = Some(if self.handshake.is_dialer() { "no answer" } else { TLS_FAILED }.into());
+            self.tls_failure = Some(if self.handshake.is_dialer() { "no answer" } else { TLS_TIMED_OUT }.into());
         }
         self.ended.get_or_insert(std::mem::take(&mut self.deadline.1));
     }
@@ -141,7 +143,7 @@ impl Channel {
     /// Close the connection if the peer has. The frames that it sent before must have been handled.
     pub fn see_end(&mut self) {
         if self.socket.has_ended && self.ended.is_none() {
-            self.tls_failure = self.socket.is_securing().then(|| TLS_FAILED.into());
+            self.tls_failure = self.socket.is_securing().then(|| TLS_HUNG_UP.into());
             self.ended = Some(self.socket.failure().unwrap_or_else(|| "the peer closed it".into()));
         }
     }

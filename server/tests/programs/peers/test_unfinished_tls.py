@@ -1,0 +1,46 @@
+"""Tests that a slow TLS handshake between nodes isn't blamed on their certificates."""
+
+from __future__ import annotations
+
+import socket
+import ssl
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from ticketing_server.testing import make_certificates
+
+from tests.programs.hand_made_peer import Beside
+
+pytestmark = pytest.mark.slow_in_python
+
+
+def client_hello() -> bytes:
+    sent = ssl.MemoryBIO()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    with pytest.raises(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), sent, server_hostname="localhost").do_handshake()
+    return sent.read()
+
+
+@pytest.mark.parametrize(
+    ("peer_gives_up", "text"),
+    [
+        (True, "the peer hung up; its log says whether it timed out"),
+        pytest.param(False, "the TLS handshake timed out", marks=pytest.mark.slow),
+    ],
+)
+def test_either_end_may_time_out(
+    program: list[str], peer_gives_up: bool, text: str, stack: ExitStack, tmp_path: Path
+) -> None:
+    made, beside = make_certificates(tmp_path), Beside(program, stack, tmp_path, 2)
+    files = {"cert": made.server_cert, "key": made.server_key, "ca": made.ca}
+    beside.node.arguments = [f"--peer-tls-{name}={path}" for name, path in files.items()]
+    beside.node.start()
+    hello, peer = client_hello(), beside.connect()
+    peer.sendall(hello)
+    if peer_gives_up:
+        peer.shutdown(socket.SHUT_WR)
+    line = beside.node.logs(" warning peer_refused .*reason=tls")
+    assert text in line
+    assert "authority" not in line
