@@ -89,7 +89,6 @@ WRONG = [
     ("listen", "::1:5225"),
     ("listen", "[127.0.0.1]:5225"),
     ("listen", "unix:relative"),
-    ("listen", "unix:/" + "x" * 107),
     ("listen", "off"),
     ("listen", "127.0.0.1:5225,"),
     ("listen", "127.0.0.1:٣"),

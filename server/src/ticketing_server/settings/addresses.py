@@ -5,7 +5,19 @@ from __future__ import annotations
 import errno
 import ipaddress
 import socket
+import sys
 from dataclasses import dataclass
+
+_PATH_BYTES_MAX = 107 if sys.platform == "linux" else 103
+
+
+class LongPathError(ValueError):
+    """Raised if the system has no room for the path of a Unix socket."""
+
+    def __init__(self, size: int) -> None:
+        """`size` is the path's length in bytes."""
+        super().__init__(f"the path of a Unix socket can have at most {_PATH_BYTES_MAX} bytes")
+        self.size = size
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +93,10 @@ def parse_address(text: str) -> Address:
         path = text[len("unix:") :]
         if not path.startswith("/"):
             raise ValueError("the path of a Unix socket must begin with /")
-        if len(path.encode()) > 107 or "\0" in path:
-            raise ValueError("the path of a Unix socket can have at most 107 bytes, without NUL")
+        if "\0" in path:
+            raise ValueError("the path of a Unix socket can't contain NUL")
+        if (size := len(path.encode())) > _PATH_BYTES_MAX:
+            raise LongPathError(size)
         return Address(path=path)
     if "://" in text:
         raise ValueError("it is a URL; write only its host and port")

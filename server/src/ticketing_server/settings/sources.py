@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from ticketing_server.settings import hints
+from ticketing_server.settings.addresses import LongPathError
 from ticketing_server.settings.as_written import (
     about_quotes,
     repaired,
@@ -140,7 +141,9 @@ def value_of(given: Given, name: str) -> Any:
         return None
     try:
         return setting.parse(text)
-    except ValueError:
+    except ValueError as error:
+        if isinstance(error, LongPathError) and "unix:" in setting.takes:
+            raise SettingsError(f"{given.called(name)}: {error} (got {error.size})") from None
         problem = f"{given.called(name)} must be {setting.takes} (got {shown(text)})"
     if cause := unexpanded_socket(text):
         raise SettingsError(f"{given.called(name)}: {cause}")

@@ -19,7 +19,7 @@ use crate::settings::permissions::unreadable;
 use crate::settings::sources::ADMIN_SECRET_VARIABLE;
 use crate::settings::tls::certificate::{Certificate, Role};
 use crate::settings::tls::{caller_config, missing_purpose, own_chain, pem};
-use crate::settings::values::Address;
+use crate::settings::values::{unix_path_limit, Address};
 use crate::settings::{lines, secrets};
 
 const ADDRESS_VARIABLE: &str = "TICKETING_ADMIN_ADDRESS";
@@ -106,10 +106,11 @@ fn address(options: &Options) -> Result<Address, Error> {
     let given = [options.address.as_deref().unwrap_or_default(), trimmed(&from_variable)];
     let text = given.into_iter().find(|text| !text.is_empty()).unwrap_or(DEFAULT_ADDRESS);
     Address::parse(text).ok_or_else(|| {
+        let too_long = format!(": {}", unix_path_limit());
         let cause = match (text.strip_prefix("unix:"), text.rsplit_once(':')) {
             (Some(path), _) => match check_expanded(path) {
                 Err(why) => return Exit::Usage.because(format!("{called}: {why}")),
-                Ok(()) if path.starts_with('/') => ": the path of a Unix socket can have at most 107 bytes",
+                Ok(()) if path.starts_with('/') => &too_long,
                 Ok(()) => ": the path of a Unix socket must begin with /",
             },
             _ if text.contains("://") => ": it is a URL; write only its host and port",

@@ -161,7 +161,10 @@ impl Given {
         }
         let called = self.called(name);
         let mut sockets = text.split(',').filter_map(|address| address.trim().strip_prefix("unix:"));
-        sockets.try_for_each(check_expanded).map_err(|why| format!("{called}: {why}"))?;
+        sockets.clone().try_for_each(check_expanded).map_err(|why| format!("{called}: {why}"))?;
+        if let Some(path) = sockets.find(|path| kind.may_be_unix() && path.len() > values::UNIX_PATH_BYTES_MAX) {
+            return Err(wrong!("{called}: {} (got {})", values::unix_path_limit(), path.len()));
+        }
         let advice = if is_quoted(text) { "; write it without the quotes" } else { "" };
         Err(wrong!("{called} must be {} (got {text:?}){advice}", kind.takes()))
     }

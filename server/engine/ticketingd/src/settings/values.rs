@@ -14,7 +14,7 @@ const UNITS: [(u64, &[&str]); 5] = [
 ];
 pub const MIB: u64 = 1 << 20;
 pub const GIB: u64 = 1 << 30;
-const UNIX_PATH_BYTES_MAX: usize = 107;
+pub const UNIX_PATH_BYTES_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 
 impl Kind {
     /// Describe the allowed values.
@@ -62,9 +62,8 @@ impl Kind {
             Kind::OneAddress => return Some(vec![Address::parse_remote(text).filter(|_| !text.contains(','))?]),
             _ => {}
         }
-        let may_be_unix = matches!(self, Kind::ClientAddresses | Kind::AdminAddresses);
         for part in text.split(',') {
-            let address = Address::parse(part.trim()).filter(|it| may_be_unix || !it.is_unix())?;
+            let address = Address::parse(part.trim()).filter(|it| self.may_be_unix() || !it.is_unix())?;
             if !found.contains(&address) {
                 found.push(address);
             }
@@ -72,11 +71,20 @@ impl Kind {
         Some(found)
     }
 
+    pub fn may_be_unix(self) -> bool {
+        matches!(self, Kind::ClientAddresses | Kind::AdminAddresses)
+    }
+
     /// Whether a repeated flag adds to the value.
     pub fn is_list(self) -> bool {
         use Kind::*;
         matches!(self, ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes | HostNames)
     }
+}
+
+/// Return why a long path is refused.
+pub fn unix_path_limit() -> String {
+    format!("the path of a Unix socket can have at most {UNIX_PATH_BYTES_MAX} bytes")
 }
 
 /// Return each node's address for other nodes and for clients.
