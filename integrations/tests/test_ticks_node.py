@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from builds import Builds, shell
+from diffs import apply_diff
 from pair import PATIENCE_S, Instance, toolchain
 from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
@@ -63,22 +64,34 @@ cron.schedule("* * * * * *", job, { ...options, maxRandomDelay, distributedLease
 _BLOCK = re.compile(r"((?:[^\n]+\n)+)\n```(\w+)\n(.*?)```\n", re.DOTALL)
 
 
-def follow(page: str, project: Path) -> list[str]:
-    """Do what a page says, and return its last command, which starts the application."""
+def read_scaled(page: str) -> str:
     text = (ROOT / "docs/frameworks" / f"{page}.md").read_text("utf-8")
     for old, new in SCALED.items():
         text, count = re.subn(rf"(?<!\d){re.escape(old)}", new, text)
-        assert count == 1, old
-    *steps, (_, _, start) = _BLOCK.findall(text)
-    for paragraph, language, code in steps:
+        assert count, old
+    return text
+
+
+def follow(page: str, project: Path) -> list[str]:
+    """Do what a page says, and return its last command, which starts the application."""
+    commands = []
+    for paragraph, language, code in _BLOCK.findall(read_scaled(page)):
         if language == "sh":
-            shell("javascript", code, project)
-            continue
-        name = re.findall(r"`([\w.]+\.m[jt]s)`", paragraph)[-1]
-        is_job = Path(name).stem == "reports"
-        written = IMPORTS + code.replace(");\n}", f");{WORK}}}") if is_job else code
-        (project / name).write_text(written, "utf-8")
+            commands.append(code)
+        elif language != "diff":
+            name = re.findall(r"`([\w.]+\.m[jt]s)`", paragraph)[-1]
+            is_job = Path(name).stem == "reports"
+            written = IMPORTS + code.replace(");\n}", f");{WORK}}}") if is_job else code
+            (project / name).write_text(written, "utf-8")
+    *steps, start = commands
+    shell("javascript", "".join(steps), project)
     return shlex.split(start)
+
+
+def allow_overlaps(project: Path) -> None:
+    """Switch the application for node-cron to the page's variant with `distributed`."""
+    file = project / "schedule.mjs"
+    file.write_text(apply_diff(read_scaled("node-cron"), file.read_text("utf-8")), "utf-8")
 
 
 def install_client(builds: Builds, parent: Path) -> Path:
@@ -158,13 +171,20 @@ def test_nestjs(project: Path) -> None:
 
 
 @pytest.mark.starts_early
-def test_node_cron(builds: Builds, project: Path) -> None:
+def test_node_cron(project: Path) -> None:
+    check(follow("node-cron", project), project, SCHEDULE)
+
+
+@pytest.mark.starts_early
+def test_node_cron_distributed(builds: Builds, project: Path) -> None:
+    command = follow("node-cron", project)
+    allow_overlaps(project)
     # Each tick has its own key, so a dead instance's lease excuses no tick.
-    check(follow("node-cron", project), project, replace(SCHEDULE, lease_s=0))
+    check(command, project, replace(SCHEDULE, lease_s=0))
     check_random_delay(project)
 
     (project / "typed.mts").write_text(TYPED, "utf-8")
-    tools = builds.clone() / "clients/js/node_modules"
+    tools = shlex.quote(str(builds.clone() / "clients/js/node_modules"))
     types = f"--typeRoots {tools}/@types --types node --skipLibCheck"
     shell(
         "javascript",
