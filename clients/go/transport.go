@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"runtime"
 	"strconv"
 	"syscall"
 )
@@ -36,6 +37,9 @@ func openStream(ctx context.Context, to place, config *tls.Config) (*stream, err
 	}
 	dialer := net.Dialer{Control: prepareSocket}
 	socket, err := dialer.DialContext(ctx, network, address)
+	if limit := maxSocketPath(); errors.Is(err, syscall.EINVAL) && len(to.path) > limit {
+		err = fmt.Errorf("%w: the path of a Unix socket can have at most %d bytes (got %d)", syscall.EINVAL, limit, len(to.path))
+	}
 	if err != nil || config == nil {
 		return &stream{socket, socket}, err
 	}
@@ -48,6 +52,13 @@ func openStream(ctx context.Context, to place, config *tls.Config) (*stream, err
 		return nil, err
 	}
 	return &stream{conn, socket}, nil
+}
+
+func maxSocketPath() int {
+	if runtime.GOOS == "linux" || runtime.GOOS == "windows" {
+		return 107
+	}
+	return 103
 }
 
 func lookUp(ctx context.Context, host string) ([]string, error) {

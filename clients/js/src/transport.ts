@@ -51,9 +51,16 @@ export function openSocket(
   return socket;
 }
 
+const SOCKET_PATH_BYTES = process.platform === "linux" ? 107 : 103;
+
 /** Returns a readable description of an error, with a suggested fix if one is known. */
 export function why(error: Error, host: string): string {
-  const { code } = error as NodeJS.ErrnoException;
+  const { code, address = "" } = error as NodeJS.ErrnoException & { address?: string };
+  const pathBytes = Buffer.byteLength(address);
+  // Depending on its version, Node.js cuts a long path short or refuses it.
+  if ((code === "ENOENT" || code === "EINVAL") && pathBytes > SOCKET_PATH_BYTES) {
+    return `the path of a Unix socket can have at most ${SOCKET_PATH_BYTES} bytes (got ${pathBytes})`;
+  }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
     return `the name '${host}' does not resolve (${code}); check the URL`;
   }

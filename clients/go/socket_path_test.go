@@ -1,0 +1,15 @@
+package ticketing
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestLongSocketPathNamesTheLimit(t *testing.T) {
+	_, err := Dial(testContext(t), "ticketing+unix:///"+strings.Repeat("x", 119))
+	expect(t, err, ErrConnection)
+	if !regexp.MustCompile(`at most 10\d bytes \(got 120\)`).MatchString(err.Error()) {
+		t.Error(err)
+	}
+}
