@@ -178,3 +178,9 @@ def test_a_wrong_layer_is_found_by_the_generator(tmp_path: Path) -> None:
                                  '"empty-key", side = "client", layer = "body"'))  # fmt: skip
     with pytest.raises(SpecError, match="malformed empty-key: layer is 'body', but acquire"):
         vectors.files(read_spec(path))
+
+
+@pytest.mark.parametrize("rule", ["REQ-NO-SUCH", "REQ-GRANT-FIFO", "REQ-EVENT-QUIET"])
+def test_only_a_must_rule_for_clients_can_be_core(rule):
+    found = problems(lambda raw: raw["core"].append({"id": rule}))
+    assert found == [f"core: has {rule}; expected the id of a MUST rule for clients"]

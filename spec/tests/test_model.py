@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from ticketing_spec import SpecError, load_spec, load_version
+from ticketing_spec import CoreRule, SpecError, load_spec, load_version
 from ticketing_spec.__main__ import main
+from ticketing_spec.model import SPEC_DIR
 
 SPEC = load_spec()
 
@@ -72,3 +73,18 @@ def test_the_command_line_checks(capsys: pytest.CaptureFixture[str], tmp_path: P
     broken.write_text("[protocol]\n")
     assert main(["check", str(broken)]) == 1
     assert "broken.toml: the file: lacks limit, context" in capsys.readouterr().err
+
+
+def test_core_marks_stay_out_of_the_digest(tmp_path):
+    def changed(old, new):
+        text = (SPEC_DIR / "ticketing.toml").read_text("utf-8")
+        (tmp_path / "ticketing.toml").write_text(text.replace(old, new), "utf-8")
+        return load_spec(directory=tmp_path)
+
+    mark = '{ id = "REQ-TLS-PEM", only_with = "tls", by_reading = true },'
+    marked = changed("\ncore = [\n", f"\ncore = [\n{mark}\n")
+    assert marked.core == (CoreRule("REQ-TLS-PEM", "tls", by_reading=True), *SPEC.core)
+    # Adapters that were built for 0.6.0, which had no marks, report this digest.
+    assert marked.digest == SPEC.digest == "b0e32f209e6b4f07"
+    assert changed("is never reused", "is reused").digest != SPEC.digest
+    assert changed("the lease is 0", "the lease is 1").digest != SPEC.digest

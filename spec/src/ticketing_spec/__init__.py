@@ -4,6 +4,6 @@
 versions that older clients use.
 """
 
-from ticketing_spec.model import Field, Frame, Spec, SpecError, load_spec, load_version
+from ticketing_spec.model import CoreRule, Field, Frame, Spec, SpecError, load_spec, load_version
 
-__all__ = ["Field", "Frame", "Spec", "SpecError", "load_spec", "load_version"]
+__all__ = ["CoreRule", "Field", "Frame", "Spec", "SpecError", "load_spec", "load_version"]

@@ -226,6 +226,14 @@ def requirements_are_well_formed(spec: Spec) -> Iterator[str]:
             yield f"requirement {requirement.id}: a MUST says 'should'; state it as a fact"
 
 
+def core_rules_bind_clients(spec: Spec) -> Iterator[str]:
+    yield from _doubles("core rule", [rule.id for rule in spec.core])
+    binding = {r.id for r in spec.requirements if r.side != "server" and r.level == "MUST"}
+    for rule in spec.core:
+        if rule.id not in binding:
+            yield f"core: has {rule.id}; expected the id of a MUST rule for clients"
+
+
 def malformed_cases_are_known(spec: Spec) -> Iterator[str]:
     errors = {e.name for e in spec.errors}
     for case in spec.malformed:
@@ -280,6 +288,7 @@ RULES: Sequence[Callable[[Spec], Iterator[str]]] = (
     fields_are_consistent,
     frames_are_consistent,
     requirements_are_well_formed,
+    core_rules_bind_clients,
     malformed_cases_are_known,
     digests_lead_somewhere,
     machines_are_connected,

@@ -108,6 +108,17 @@ class Requirement:
 
 
 @dataclass(frozen=True)
+class CoreRule:
+    """Marks a rule that every client needs for safety or interoperability."""
+
+    id: str
+    only_with: str
+    """The adapter feature without which the rule doesn't apply, or "" if it always applies."""
+    by_reading: bool
+    """Whether the rule must be checked by reading the code, because no case can observe it."""
+
+
+@dataclass(frozen=True)
 class MalformedCase:
     """A kind of malformed frame, and the decoding stage at which it must be rejected.
 
@@ -256,6 +267,7 @@ class Spec:
     malformed: tuple[MalformedCase, ...]
     machines: tuple[Machine, ...]
     metrics: tuple[Metric, ...]
+    core: tuple[CoreRule, ...] = ()
 
     def constant(self, name: str) -> int:
         for constant in self.constants:
@@ -431,12 +443,18 @@ def build_spec(file: str, data: bytes, raw: dict[str, Any]) -> Spec:
             Metric(m["name"], m["type"], tuple(m["labels"]), m["about"])
             for m in raw.get("metric", [])
         ),
+        core=tuple(
+            CoreRule(c["id"], c.get("only_with", ""), c.get("by_reading", False))
+            for c in raw.get("core", [])
+        ),
     )
 
 
 def _digest(data: bytes) -> str:
-    """Identify what peers must agree on. A new metric is no reason to rebuild every client."""
-    return hashlib.sha256(re.sub(rb"(?ms)^metric = \[$.*?^\]$", b"", data)).hexdigest()[:16]
+    """Identify what peers must agree on. Metrics and core marks are no reason to rebuild them."""
+    data = re.sub(rb"(?ms)^metric = \[$.*?^\]$", b"", data)
+    data = re.sub(rb"(?ms)^core = \[$.*?^\]\n+", b"", data)
+    return hashlib.sha256(data).hexdigest()[:16]
 
 
 def _machine(table: Mapping[str, Any]) -> Machine:
