@@ -70,8 +70,13 @@ foreach(folder INCLUDEDIR LIBDIR)
     string(PREPEND pc_${folder} "\${prefix}/")
   endif()
 endforeach()
-configure_file(cmake/ticketing.pc.in ticketing.pc @ONLY)
-install(FILES ${CMAKE_CURRENT_BINARY_DIR}/ticketing.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+# The prefix is filled in during the installation, because `cmake --install --prefix` can change it.
+set(pc_prefix [[@ticketing_prefix@]])
+set(pc_file "${CMAKE_CURRENT_BINARY_DIR}/ticketing.pc")
+configure_file(cmake/ticketing.pc.in "${pc_file}.in" @ONLY)
+install(CODE [[get_filename_component(ticketing_prefix "${CMAKE_INSTALL_PREFIX}/" ABSOLUTE)]]
+        CODE "configure_file([[${pc_file}.in]] [[${pc_file}]] @ONLY)")
+install(FILES "${pc_file}" DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 
 if(TICKETING_TESTS)
   enable_language(CXX)

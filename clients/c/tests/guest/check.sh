@@ -4,21 +4,22 @@ set -eux
 here=$(cd "$(dirname "$0")" && pwd)
 library=$here/../..
 work=$(mktemp -d)
+prefix=$work/prefix
 trap 'rm -r "$work"' EXIT
 cd "$work"
 
 # Usage: install_from SOURCE OPTION...
 install_from() {
-    cmake -B build -DCMAKE_INSTALL_PREFIX="$work/prefix" -DCMAKE_INSTALL_LIBDIR=lib -S "$@"
+    cmake -B build -DCMAKE_INSTALL_PREFIX="$prefix" -DCMAKE_INSTALL_LIBDIR=lib -S "$@"
     cmake --build build --target install
 }
 
 # Links a program to the installed library, with CMake and with pkg-config.
 use_installed() {
-    cmake -S "$here/consumer" -B consumer -DCMAKE_PREFIX_PATH="$work/prefix"
+    cmake -S "$here/consumer" -B consumer -DCMAKE_PREFIX_PATH="$prefix"
     cmake --build consumer
-    flags=$(PKG_CONFIG_PATH=$work/prefix/lib/pkgconfig pkg-config --cflags --libs --static ticketing)
-    cc "$library/examples/quickstart.c" $flags
+    flags=$(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs --static ticketing)
+    printf '%s\n' "$flags" | xargs cc "$library/examples/quickstart.c"
 }
 
 without_cxx() {
@@ -46,6 +47,16 @@ parent_package() {
 
 parent_unity() {
     install_from "$here/parent" -DCMAKE_BUILD_TYPE=None -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=0
+}
+
+# The prefix is chosen after the build. It is relative, and the path has a space and an accent.
+late_prefix() {
+    cmake -S "$library" -B build -DCMAKE_BUILD_TYPE=None -DCMAKE_INSTALL_PREFIX="$work/unused" -DCMAKE_INSTALL_LIBDIR=lib
+    cmake --build build
+    cmake --install build --prefix "my café"
+    prefix="$work/my café"
+    cd build
+    use_installed
 }
 
 # A packager chooses the flags, may give absolute folders, and installs into a staging folder.
