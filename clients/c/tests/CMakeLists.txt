@@ -8,6 +8,20 @@ foreach(test core_test core_sharing_test core_waiting_test vectors_test secrets_
   add_test(NAME ${test} COMMAND ${test})
 endforeach()
 
+# libFuzzer requires clang.
+if(CMAKE_C_COMPILER_ID MATCHES Clang)
+  add_executable(fuzz fuzz.c rig.c)
+  target_link_libraries(fuzz PRIVATE ticketing)
+  target_link_options(fuzz PRIVATE -fsanitize=fuzzer)
+  add_test(NAME fuzz COMMAND fuzz -max_total_time=5 -max_len=2000)
+endif()
+
+if(NOT CMAKE_SYSTEM_NAME STREQUAL Linux)
+  add_test(NAME server_test COMMAND ${CMAKE_COMMAND} -E echo "skipped: these tests need /proc and Linux's system calls")
+  set_tests_properties(server_test PROPERTIES SKIP_REGULAR_EXPRESSION skipped)
+  return()
+endif()
+
 add_executable(event_loop ../examples/event_loop.c)
 target_link_libraries(event_loop PRIVATE ticketing)
 target_compile_options(event_loop PRIVATE -Wall -Wextra)
@@ -23,18 +37,11 @@ target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
 add_dependencies(server_test event_loop)
-target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>")
+target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>"
+                                               LAUNCHER="${PROJECT_SOURCE_DIR}/../test-server.sh")
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
 foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
 endforeach()
 add_test(NAME slow COMMAND server_test slow)
-
-# libFuzzer requires clang.
-if(CMAKE_C_COMPILER_ID MATCHES Clang)
-  add_executable(fuzz fuzz.c rig.c)
-  target_link_libraries(fuzz PRIVATE ticketing)
-  target_link_options(fuzz PRIVATE -fsanitize=fuzzer)
-  add_test(NAME fuzz COMMAND fuzz -max_total_time=5 -max_len=2000)
-endif()

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Fails if the library has lost or changed anything that a release had. Usage: check-api.sh CLONE
-# The name of the folder CLONE is the released commit. TICKETING_TEST_SERVER is the command that starts a server.
+# The name of the folder CLONE is the released commit.
 set -eu
 old=$1/clients/c
 new=$(dirname "$0")/..
@@ -23,7 +23,7 @@ abidiff --no-added-syms --headers-dir1 "$old/include" --headers-dir2 "$new/inclu
     "$work/old/libticketing.so" "$work/new/libticketing.so"
 
 unset TICKETING_SECRET TICKETING_SECRET_FILE
-${TICKETING_TEST_SERVER:-python3 -m ticketing_server} --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 \
+"$new/../test-server.sh" --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 \
     --ready-file "$work/ready" >"$work/log" 2>&1 &
 server=$!
 until grep -qs ^pid= "$work/ready"; do

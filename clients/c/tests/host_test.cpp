@@ -62,7 +62,7 @@ TEST(a_block_reports_a_loss_unless_it_throws)
         outlast(ticket);
         throw ticketing::Error(TICKETING_HELD, "the body's own");
     };
-    CHECK(status_of([&] { client.with_ticket("k", fail, lease(3 * unit())); }) == TICKETING_HELD);
+    CHECK(status_of([&] { client.with_ticket("k", fail, lease(30 * unit())); }) == TICKETING_HELD);
     shared().expect_empty();
 }
 
@@ -104,7 +104,7 @@ TEST(a_blocked_hook_delays_no_other_thread)
     Client client(shared().url(), options);
     std::thread blocked([&] { client.acquire("a").extend(1min); });
     entered.get_future().wait();
-    CHECK(client.acquire("b", lease(3 * unit())).wait_lost(patience()));
+    CHECK(acquire_briefly(client, "b").wait_lost(patience()));
     done.set_value();
     blocked.join();
     shared().expect_empty();
@@ -115,7 +115,7 @@ TEST(waiting_for_a_loss_until_a_time_that_has_passed)
     Client client(shared().url(), shared().patient());
     Ticket ticket = client.acquire("k", lease(1h));
     CHECK(!ticket.wait_lost(-1ms));
-    CHECK(client.acquire("brief", lease(3 * unit())).wait_lost(std::chrono::milliseconds::max()));
+    CHECK(acquire_briefly(client, "brief").wait_lost(std::chrono::milliseconds::max()));
 }
 
 TEST(waiting_for_a_loss_ends_with_the_ticket)

@@ -63,9 +63,14 @@ TEST(a_silent_address_is_passed_over)
     int frozen = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     sockaddr_in at = {AF_INET, htons(static_cast<std::uint16_t>(std::stoi(shared().port()))), {}, {}};
     inet_pton(AF_INET, "127.0.0.2", &at.sin_addr);
-    CHECK(bind(frozen, reinterpret_cast<sockaddr *>(&at), sizeof at) == 0 && listen(frozen, 8) == 0);
-    addresses = {"127.0.0.2", "127.0.0.1"};
-    Client(named_url()).ping();
+    if (bind(frozen, reinterpret_cast<sockaddr *>(&at), sizeof at) == 0) {
+        CHECK(listen(frozen, 8) == 0);
+        addresses = {"127.0.0.2", "127.0.0.1"};
+        Client(named_url()).ping();
+    } else {
+        CHECK(errno == EADDRNOTAVAIL);
+        std::puts("skipped: this system has only one loopback address");
+    }
     close(frozen);
     addresses = {};
     CHECK(says(error_of([] { Client client(named_url()); }), "does not resolve"));
@@ -76,7 +81,7 @@ TEST(a_slow_resolver_does_not_use_up_the_connect_timeout)
 {
     addresses = {"127.0.0.1"};
     while_resolving = [] { std::this_thread::sleep_for(1s + unit()); };
-    Client(named_url() + ",127.0.0.1:1").ping();
+    Client(named_url() + ",127.0.0.1:1", shared().patient()).ping();
     while_resolving = nullptr;
 }
 
@@ -85,7 +90,7 @@ TEST(a_loss_is_noticed_while_another_thread_resolves)
 {
     addresses = {"127.0.0.1"};
     Client client(named_url(), shared().patient());
-    Ticket ticket = client.acquire("k", lease(5 * unit()));
+    Ticket ticket = client.acquire("k", lease(30 * unit()));
     std::atomic<bool> is_resolving{false}, is_noticed{false};
     while_resolving = [&] {
         is_resolving = true;

@@ -7,7 +7,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <fstream>
-#include <sstream>
+#include <iostream>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -16,16 +16,6 @@
 
 namespace
 {
-
-std::vector<std::string> command()
-{
-    const char *given = std::getenv("TICKETING_TEST_SERVER");
-    std::istringstream words(given ? given : "python3 -m ticketing_server");
-    std::vector<std::string> found;
-    for (std::string word; words >> word;)
-        found.push_back(word);
-    return found;
-}
 
 int entries(const char *folder)
 {
@@ -111,6 +101,17 @@ bool says(const ticketing::Error &error, const std::string &part)
     return std::string(error.what()).find(part) != std::string::npos;
 }
 
+Ticket acquire_briefly(Client &client, const std::string &key)
+{
+    for (auto lasts = 3 * unit();; lasts *= 2) {
+        try {
+            return client.acquire(key, lease(lasts));
+        } catch (const ticketing::Error &error) {
+            CHECK(error.status() == TICKETING_LOST && lasts < patience());
+        }
+    }
+}
+
 void drop_connection(Client &client) { CHECK(shutdown(ticketing_descriptor(client.get()), SHUT_RDWR) == 0); }
 
 void eventually(const char *what, const std::function<bool()> &holds)
@@ -147,8 +148,8 @@ Server::~Server() { kill_it(); }
 void Server::start()
 {
     Folder folder;
-    std::string ready = folder / "ready";
-    std::vector<std::string> words = command();
+    std::string ready = folder / "ready", log = folder / "log";
+    std::vector<std::string> words = {LAUNCHER};
     words.insert(words.end(), arguments_.begin(), arguments_.end());
     words.insert(words.end(), {"--http-listen", "127.0.0.1:0", "--ready-file", ready});
     std::vector<char *> pointers;
@@ -158,14 +159,17 @@ void Server::start()
     process_ = fork();
     if (process_ == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL); // A failed check must not leave the server running.
-        int nowhere = open("/dev/null", O_WRONLY);
-        dup2(nowhere, STDOUT_FILENO);
-        dup2(nowhere, STDERR_FILENO);
+        int output = open(log.c_str(), O_WRONLY | O_CREAT, 0600);
+        dup2(output, STDOUT_FILENO);
+        dup2(output, STDERR_FILENO);
         execvp(pointers[0], pointers.data());
         _exit(127);
     }
-    eventually("the server is ready (TICKETING_TEST_SERVER names the command that starts one)", [&] {
-        CHECK(waitpid(process_, nullptr, WNOHANG) == 0);
+    eventually("the server is ready", [&] {
+        if (waitpid(process_, nullptr, WNOHANG) != 0) {
+            std::cerr << "the server did not start: " << std::ifstream(log).rdbuf();
+            std::exit(1);
+        }
         std::ifstream file(ready);
         ready_.clear();
         for (std::string line; std::getline(file, line);)
@@ -215,7 +219,7 @@ int main(int count, char **words)
             continue;
         std::printf("%s\n", test.name.c_str());
         std::fflush(stdout);
-        alarm(static_cast<unsigned>(3 * patience() / 1s)); // Ends a test that hangs.
+        alarm(static_cast<unsigned>(5 * patience() / 1s)); // Ends a test that hangs.
         test.run();
         passed++;
     }

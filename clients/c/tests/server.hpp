@@ -79,6 +79,9 @@ inline AcquireOptions lease(std::chrono::nanoseconds lasts)
     return options;
 }
 
+// Returns a ticket that soon expires. If even the grant is late, tries a longer lease.
+Ticket acquire_briefly(Client &client, const std::string &key);
+
 // Returns the error that `body` throws, which has the status TICKETING_OK if there is none.
 ticketing::Error error_of(const std::function<void()> &body);
 inline ticketing_status status_of(const std::function<void()> &body) { return error_of(body).status(); }

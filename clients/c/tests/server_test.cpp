@@ -25,7 +25,7 @@ TEST(a_key_goes_from_thread_to_thread)
     CHECK(second->token() > first.token());
     second->extend(1min);
     client.adopt(second->hand_over(), lease(1min)).release();
-    Ticket brief = client.acquire("k", lease(3 * unit()));
+    Ticket brief = acquire_briefly(client, "k");
     CHECK(brief.wait_lost(patience()) && brief.lost());
     CHECK(status_of([&] { brief.release(); }) == TICKETING_LOST);
     CHECK(client.with_ticket("scope", [](Ticket &ticket) { return ticket.key().size(); }) == 5);
