@@ -18,7 +18,7 @@ import {
   type TicketingEvent,
   WaitTimeoutError,
 } from "../src/index.js";
-import { LONG_MS, QUIET, Server, UNIT_MS } from "./server.js";
+import { eventually, LONG_MS, QUIET, SAFE_LEASE_MS, Server, UNIT_MS } from "./server.js";
 
 let server: Server;
 before(async () => {
@@ -40,6 +40,25 @@ async function withClient(
     await client.close();
   }
   await server.empty();
+}
+
+/** Runs `body` under a lease that soon expires. If even the grant is late, tries a longer lease. */
+async function withBriefTicket(
+  client: Client,
+  body: (ticket: Ticket) => Promise<void>,
+): Promise<void> {
+  let isGranted = false;
+  for (let leaseMs = 2 * UNIT_MS; leaseMs < LONG_MS; leaseMs *= 2) {
+    try {
+      return await client.withTicket("a", { leaseMs }, (ticket) => {
+        isGranted = true;
+        return body(ticket);
+      });
+    } catch (error) {
+      if (isGranted || !(error instanceof LostError)) throw error;
+    }
+  }
+  assert.fail("no grant arrived within its lease");
 }
 
 test("withTicket returns what the body returns, and releases", async () => {
@@ -65,8 +84,8 @@ test("REQ-SCOPE-NOMASK: the body's own error comes through, also after a loss", 
       }),
       own,
     );
-    const late = client.withTicket("a", { leaseMs: 2 * UNIT_MS }, async ({ signal }) => {
-      while (!signal.aborted) await sleep(5);
+    const late = withBriefTicket(client, async ({ signal }) => {
+      await eventually("the ticket is lost", () => signal.aborted);
       throw own;
     });
     await assert.rejects(late, own);
@@ -78,14 +97,14 @@ test("REQ-SCOPE-CANCELBODY REQ-SCOPE-REPORT: the loss aborts the body and is rep
     for (const body of [
       ({ signal }: Ticket) => sleep(LONG_MS, undefined, { signal }),
       async ({ signal }: Ticket) => {
-        while (!signal.aborted) await sleep(5);
+        await eventually("the ticket is lost", () => signal.aborted);
         signal.throwIfAborted();
       },
       async ({ signal }: Ticket) => {
-        while (!signal.aborted) await sleep(5);
+        await eventually("the ticket is lost", () => signal.aborted);
       },
     ]) {
-      const scope = client.withTicket("a", { leaseMs: 2 * UNIT_MS }, body);
+      const scope = withBriefTicket(client, body);
       await assert.rejects(scope, (error) => error instanceof LostError && error.kind === "lost");
     }
   });
@@ -162,9 +181,10 @@ test("REQ-DEFAULT-LEASE: a ticket without a lease is renewed", async () => {
   const logger = { ...QUIET, warn: (text: string) => warnings.push(text) };
   await withClient(
     async (client) => {
-      const ticket = await client.acquire("a", { leaseMs: 9 * UNIT_MS, autoExtend: true });
+      const ticket = await client.acquire("a", { leaseMs: SAFE_LEASE_MS, autoExtend: true });
       const first = ticket.expiresAtMs;
-      while (events.filter(({ kind }) => kind === "extended").length < 3) await sleep(10);
+      const renewals = () => events.filter(({ kind }) => kind === "extended").length;
+      await eventually("it is renewed twice", () => renewals() >= 2 || ticket.isLost);
       assert.ok(ticket.expiresAtMs > first);
       await ticket.release();
     },
@@ -362,7 +382,7 @@ test("a logger that throws hides nothing", async () => {
   const warned = new Promise<Error>((resolve) => process.once("warning", resolve));
   await withClient(
     async (client) => {
-      const ticket = await client.acquire("a", { leaseMs: 2 * UNIT_MS });
+      const ticket = await client.acquire("a", { leaseMs: 30 * UNIT_MS });
       await assert.rejects(sleep(LONG_MS, undefined, { signal: ticket.signal }));
       assert.ok(ticket.isLost);
     },

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { EventHook } from "../src/hook.js";
 import type { TicketingEvent } from "../src/index.js";
+import { eventually } from "./server.js";
 
 const event = (address: string): TicketingEvent => ({ kind: "connected", address });
 
@@ -38,7 +39,7 @@ test("what a hook throws is logged, also what its promise rejects with", async (
     },
   ];
   for (const hook of hooks) new EventHook(hook, (text) => warnings.push(text)).tell(event("a"));
-  while (warnings.length < 2) await turn();
+  await eventually("both are logged", () => warnings.length >= 2);
   assert.deepEqual(warnings, [
     "onEvent threw for connected: Error: at once",
     "onEvent threw for connected: Error: later",

@@ -6,7 +6,7 @@ import { type AddressInfo, createServer, connect as dial, Socket } from "node:ne
 import { after, type TestContext, test } from "node:test";
 import { ClientCore } from "../src/core/core.js";
 import * as api from "../src/index.js";
-import { LONG_MS, QUIET, run, Server, UNIT_MS, variables } from "./server.js";
+import { LONG_MS, QUIET, run, SAFE_LEASE_MS, Server, UNIT_MS, variables } from "./server.js";
 
 const { connect } = api;
 const HOUR = { leaseMs: 3_600_000 };
@@ -50,9 +50,9 @@ test("REQ-CONNECT-LAZY: a client can be created while no server answers", async 
 
 test("REQ-URL-SPACE REQ-URL-EMPTY: white space around a URL is ignored", async () => {
   const url = ` ticketing://127.0.0.1:1 , 127.0.0.1:${server.port}\r\n`;
-  await (await connect(url)).close();
+  await (await connect(url, { connectForMs: LONG_MS })).close();
   using _ = variables({ TICKETING_URL: url, TICKETING_SECRET_FILE: " " });
-  await (await connect()).close();
+  await (await connect({ connectForMs: LONG_MS })).close();
   await assert.rejects(connect("ticketing://a b"), ({ message }) => !message.includes("IPv6"));
   await assert.rejects(connect("ticketing://::1"), /IPv6/);
 });
@@ -75,7 +75,7 @@ test("REQ-SCOPE-LEAVE: a block that has done its work survives a close during it
   using way = await proxy();
   const onEvent = ({ kind }: api.TicketingEvent) => kind === "disconnected" && client.close();
   const client: api.Client = await connect(way.url, { logger: QUIET, onEvent });
-  const block = client.withTicket("k", { leaseMs: 20 * UNIT_MS }, () => way.cut(1000));
+  const block = client.withTicket("k", { leaseMs: SAFE_LEASE_MS }, () => way.cut(1000));
   assert.equal(await block, undefined);
   await server.empty();
 });
@@ -102,7 +102,7 @@ test("REQ-SHUT-EXIT REQ-SHUT-EXITONLY: an exit delivers queued releases, and no 
 
 test("REQ-HOST-DEATH: after an unexpected error, calls fail and tickets are lost", async (t) => {
   await using client = await connect(server.url, { logger: QUIET });
-  const ticket = await client.acquire("crash", { leaseMs: 20 * UNIT_MS });
+  const ticket = await client.acquire("crash", { leaseMs: SAFE_LEASE_MS });
   t.mock.method(ClientCore.prototype, "receive", () => {
     throw new RangeError("out of memory");
   });

@@ -2,17 +2,18 @@
 
 import assert from "node:assert/strict";
 import dns from "node:dns/promises";
+import { once } from "node:events";
 import { type AddressInfo, createServer, type Server as Listener } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { AuthError, type ClientOptions, connect } from "../src/index.js";
-import { run, Server } from "./server.js";
+import { LONG_MS, run, Server } from "./server.js";
 
 const shared = await Server.start();
 after(() => shared[Symbol.asyncDispose]());
 
 async function takeOne(options: ClientOptions): Promise<void> {
-  const client = await connect(options);
+  const client = await connect({ connectForMs: LONG_MS, ...options });
   await client.withTicket("a", () => {});
   await client.close();
 }
@@ -156,7 +157,12 @@ test("a call keeps the process alive while there is no server, too", async () =>
 
 test("REQ-CONNECT-ADDRESSES: an address that accepts but never greets is passed over", async (t) => {
   const frozen = createServer((socket) => socket.on("error", () => {}).resume());
-  await new Promise<void>((resolve) => frozen.listen(shared.port, "127.0.0.2", resolve));
+  try {
+    await once(frozen.listen(shared.port, "127.0.0.2"), "listening");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "EADDRNOTAVAIL") throw error;
+    return t.skip("this system has only one loopback address");
+  }
   t.after(() => frozen.close());
   t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.2" }, { address: "127.0.0.1" }]);
   await takeOne({ url: `ticketing://nodes.test:${shared.port}` });

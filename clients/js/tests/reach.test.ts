@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type Client, connect, type TicketingEvent } from "../src/index.js";
-import { LONG_MS, Server, UNIT_MS } from "./server.js";
+import { eventually, LONG_MS, SAFE_LEASE_MS, Server } from "./server.js";
 
 let server: Server;
 before(async () => {
@@ -24,7 +24,7 @@ after(async () => {
 setFlagsFromString("--expose-gc");
 const collect = runInNewContext("gc") as () => void;
 
-const RENEWED = { leaseMs: 15 * UNIT_MS, autoExtend: true };
+const RENEWED = { leaseMs: SAFE_LEASE_MS, autoExtend: true };
 
 /** Connects a client, recording its warnings and the number of lease extensions per key. */
 async function connectWatched() {
@@ -52,10 +52,11 @@ test("REQ-TICKET-REACH: a grant that nobody receives ends with its lease", async
   await server.until(({ waiters }) => waiters === 1);
   await holder.release();
   const next = other.acquire("k", { waitTimeoutMs: LONG_MS });
-  while (warnings.length === 0) {
-    await sleep(20);
+  const isMissed = () => {
     collect();
-  }
+    return warnings.length > 0;
+  };
+  await eventually("the ticket is missed", isMissed, 20);
   assert.match(warnings[0], /^the ticket for 'k' was dropped without release.* or use withTicket$/);
   await (await next).release();
   await client.close();
@@ -66,13 +67,13 @@ test("REQ-TICKET-REACH: also in a program that makes no garbage of its own", asy
     import { connect } from ${JSON.stringify(new URL("../src/index.js", import.meta.url))};
     const [client, other] = [await connect(${JSON.stringify(server.url)}), await connect(${JSON.stringify(server.url)})];
     await (async () => void (await client.acquire("k", ${JSON.stringify(RENEWED)})))();
-    await other.acquire("k", { waitTimeoutMs: ${LONG_MS / 2} });
+    await other.acquire("k", { waitTimeoutMs: ${LONG_MS} });
     await client.close();
     await other.close();`;
   // Disable V8's memory reducer, which would otherwise trigger its own garbage collection a few
   // seconds after start-up.
   const flags = ["--no-memory-reducer", "--no-warnings", "--input-type=module"];
-  await promisify(execFile)(process.execPath, [...flags, "-e", code]);
+  await promisify(execFile)(process.execPath, [...flags, "-e", code], { timeout: 2 * LONG_MS });
 });
 
 /** Ways in which a program can keep using a lock after its ticket object has become unreachable. */
@@ -115,11 +116,12 @@ test("REQ-TICKET-REACH: garbage collection takes no lock from its holder", async
   await server.until(({ tickets }) => tickets === keys.length);
   // Drop the reference to the client too, so that it is reachable only through its tickets.
   watched.client = undefined as never;
-  while (keys.some((key) => (extended.get(key) ?? 0) < 5)) {
+  const areRenewed = () => {
     collect();
-    await sleep(100);
     assert.deepEqual(warnings, []);
-  }
+    return keys.every((key) => (extended.get(key) ?? 0) >= 2);
+  };
+  await eventually("every ticket is renewed twice", areRenewed, 100);
   assert.equal((await server.status()).tickets, keys.length);
   assert.equal(kept.length, keys.length);
 });

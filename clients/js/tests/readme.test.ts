@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { runInNewContext } from "node:vm";
 import * as api from "../src/index.js";
-import { Server } from "./server.js";
+import { LONG_MS, Server } from "./server.js";
 
 const ROOT = new URL("../../", import.meta.url);
 const README = readFileSync(new URL("README.md", ROOT), "utf8");
@@ -23,12 +23,15 @@ test("the first example runs as printed", async () => {
   const [, path, code] = found;
   assert.equal(code, readFileSync(new URL(path, ROOT), "utf8"));
   await using server = await Server.start();
-  const main = fileURLToPath(new URL("build/src/index.js", ROOT));
+  const main = new URL("build/src/index.js", ROOT);
   const copy = join(server.folder, "example.mjs");
   writeFileSync(copy, code.replace('"ticketing-client"', JSON.stringify(main)));
   const env = { ...process.env, TICKETING_URL: server.url };
   for (const file of [copy, fileURLToPath(new URL(path, ROOT))]) {
-    const { stdout } = await promisify(execFile)(process.execPath, [file], { env });
+    const { stdout } = await promisify(execFile)(process.execPath, [file], {
+      env,
+      timeout: LONG_MS,
+    });
     assert.match(stdout, /^I hold orders\/42 with token [0-9]+\n$/);
   }
 });
@@ -49,6 +52,7 @@ test("the README's programs release their keys if a signal aborts their work", a
       );
     const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", code], {
       env,
+      timeout: LONG_MS,
     });
     await assert.rejects(running, /AbortError/);
     assert.equal((await server.status()).tickets, 0);

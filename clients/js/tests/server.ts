@@ -1,19 +1,35 @@
-/** Runs a real server in a separate process, using the command in TICKETING_TEST_SERVER. */
+/** Runs a real server in a separate process. */
 
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { get } from "node:http";
 import { join } from "node:path";
+import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 
 /** The unit of all real time in the tests: 100 ms, multiplied by TEST_TIME_SCALE. */
 export const UNIT_MS = 100 * Number(process.env.TEST_TIME_SCALE || 1);
 
 /** How long to wait for an expected event. */
 export const LONG_MS = 600 * UNIT_MS;
+/** The shortest lease that a busy machine can be trusted to renew in time. */
+export const SAFE_LEASE_MS = 50 * UNIT_MS;
+
+const LAUNCHER = fileURLToPath(new URL("../../../test-server.sh", import.meta.url));
 
 export const QUIET = { debug: () => {}, info: () => {}, warn: () => {} };
+
+/** Polls until a condition is true. Fails the test on timeout. */
+export async function eventually(what: string, isSo: () => boolean, everyMs = 5): Promise<void> {
+  const giveUp = performance.now() + LONG_MS;
+  while (!isSo()) {
+    assert.ok(performance.now() < giveUp, `not so: ${what}`);
+    await sleep(everyMs);
+  }
+}
 
 /** Blocks the event loop without using the CPU. */
 export function block(ms: number): void {
@@ -45,7 +61,8 @@ interface Status {
 }
 
 export class Server implements AsyncDisposable {
-  readonly folder = mkdtempSync(join(tmpdir(), "ticketing-"));
+  // TMPDIR may be too long for the path of a Unix socket.
+  readonly folder = mkdtempSync("/tmp/ticketing-");
   #process: ChildProcess | undefined;
   #ready = new Map<string, string>();
 
@@ -64,18 +81,10 @@ export class Server implements AsyncDisposable {
   async #launch(listen: readonly string[]): Promise<void> {
     const ready = join(this.folder, "ready");
     rmSync(ready, { force: true });
-    const command = (process.env.TICKETING_TEST_SERVER ?? "python3 -m ticketing_server").split(" ");
     const all = this.flags.includes("--listen") ? this.flags : [...listen, ...this.flags];
-    const args = [
-      ...command.slice(1),
-      ...all,
-      "--http-listen",
-      "127.0.0.1:0",
-      "--ready-file",
-      ready,
-    ];
+    const args = [...all, "--http-listen", "127.0.0.1:0", "--ready-file", ready];
     const env = { ...process.env, TICKETING_SECRET: this.secret };
-    const child = spawn(command[0], args, { env, stdio: ["ignore", "ignore", "pipe"] });
+    const child = spawn(LAUNCHER, args, { env, stdio: ["ignore", "ignore", "pipe"] });
     let said = "";
     child.stderr?.on("data", (data) => {
       said = (said + data).slice(-4000);
@@ -83,11 +92,14 @@ export class Server implements AsyncDisposable {
     child.on("error", (error) => {
       said += error.message;
     });
+    const kill = () => child.kill("SIGKILL");
+    process.once("exit", kill);
+    child.once("exit", () => process.off("exit", kill));
     this.#process = child;
     const giveUp = performance.now() + LONG_MS;
     while (!existsSync(ready) || !readFileSync(ready, "utf8").includes("pid=")) {
-      assert.equal(child.exitCode, null, `${command.join(" ")} ended: ${said}`);
-      assert.ok(performance.now() < giveUp, `${command.join(" ")} did not start: ${said}`);
+      assert.equal(child.exitCode, null, `the server ended: ${said}`);
+      assert.ok(performance.now() < giveUp, `the server did not start: ${said}`);
       await sleep(20);
     }
     for (const line of readFileSync(ready, "utf8").trim().split("\n")) {
@@ -106,8 +118,11 @@ export class Server implements AsyncDisposable {
   }
 
   async status(): Promise<Status> {
-    const response = await fetch(`http://${this.#ready.get("http-listen")}/status`);
-    return (await response.json()) as Status;
+    // Unlike fetch and the global agent, a new agent never uses http_proxy.
+    const options = { agent: false, signal: AbortSignal.timeout(LONG_MS) };
+    const request = get(`http://${this.#ready.get("http-listen")}/status`, options);
+    const [response] = await once(request, "response");
+    return (await json(response)) as Status;
   }
 
   /** Waits until the server has no waiters or tickets. */

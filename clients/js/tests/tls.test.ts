@@ -16,7 +16,7 @@ import {
   InvalidArgumentError,
 } from "../src/index.js";
 import { makeCertificates } from "./certificates.js";
-import { QUIET, Server, variables } from "./server.js";
+import { LONG_MS, QUIET, Server, variables } from "./server.js";
 
 const plain = await Server.start();
 const file = (name: string) => join(plain.folder, name);
@@ -36,7 +36,7 @@ const [server, other, mutual] = await Promise.all([
 after(() => Promise.all([server, other, mutual, plain].map((one) => one[Symbol.asyncDispose]())));
 
 async function takeOne(options: ClientOptions): Promise<void> {
-  await using client = await connect(options);
+  await using client = await connect({ connectForMs: LONG_MS, ...options });
   await client.withTicket("a", () => {});
 }
 
@@ -134,7 +134,7 @@ test("REQ-TLS-REREAD: a renewed file is used, even if another one is gone", asyn
 test("REQ-TLS-REREAD: a pipe is read only once", async () => {
   const pipe = file("pipe");
   execFileSync("mkfifo", [pipe]);
-  spawn("sh", ["-c", 'cat "$1" "$2" > "$0"', pipe, certFile, keyFile]);
+  spawn("sh", ["-c", 'cat "$1" "$2" > "$0"', pipe, certFile, keyFile], { timeout: LONG_MS });
   const warnings: string[] = [];
   const logger = { ...QUIET, warn: (text: string) => warnings.push(text) };
   await takeOne({ url: mutual.url, tls: { caFile, certFile: pipe }, logger });
@@ -160,7 +160,7 @@ test("a kernel that refuses socket options fails no connection, with or without 
   const program = [...refusing, process.execPath, "--input-type=module", "-e", code];
   for (const { url } of [plain, server]) {
     const env = { ...process.env, TICKETING_URL: url, TICKETING_CA_FILE: caFile };
-    const { stderr } = await promisify(execFile)("strace", program, { env });
+    const { stderr } = await promisify(execFile)("strace", program, { env, timeout: LONG_MS });
     assert.match(stderr, /TCP_NODELAY.*INJECTED/);
   }
 });
