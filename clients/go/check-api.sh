@@ -7,7 +7,7 @@ commit=$(basename "$1")
 cd "$(dirname "$0")"
 client=$PWD
 work=$(mktemp -d)
-python3 -m ticketing_server --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --ready-file "$work/ready" 2> "$work/log" &
+../test-server.sh --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --ready-file "$work/ready" 2> "$work/log" &
 server=$!
 trap 'kill $server; wait; rm -rf "$work"' EXIT
 

@@ -162,9 +162,9 @@ func TestLoss(t *testing.T) {
 	must(t, err)
 	must(t, adopted.Release(ctx)) // Releases by token; the owner finds out when it next checks.
 	expect(t, ticket.Extend(ctx, time.Minute), ErrLost)
-	<-ticket.Done()
-	<-ticket.Done()
-	<-inner.Done()
+	receive(t, ticket.Done())
+	receive(t, ticket.Done())
+	receive(t, inner.Done())
 	expect(t, context.Cause(inner), ErrLost)
 	var lost *Error
 	if !errors.As(ticket.Err(), &lost) || lost.Reason != LostNotHeld {
@@ -180,10 +180,10 @@ func TestExpiryWithoutAServer(t *testing.T) {
 	s := startServer(t, nil)
 	ctx := testContext(t)
 	c := s.dial(ReplyTimeout(unit / 10))
-	ticket, err := c.Acquire(ctx, "k", Lease(unit))
+	ticket, err := c.Acquire(ctx, "k", Lease(3*unit))
 	must(t, err)
 	s.end(9)
-	<-ticket.Done()
+	receive(t, ticket.Done())
 	expect(t, ticket.Err(), ErrLost)
 	expect(t, ticket.Release(ctx), ErrLost)
 }
@@ -211,7 +211,7 @@ func TestWithTicket(t *testing.T) {
 	expect(t, run(ctx, func(context.Context, *Ticket) error { return errOwn }), errOwn)
 	err := run(ctx, func(inner context.Context, ticket *Ticket) error {
 		lose(ticket)
-		<-inner.Done()
+		receive(t, inner.Done())
 		return inner.Err()
 	})
 	expect(t, err, ErrLost)
@@ -224,7 +224,7 @@ func TestWithTicket(t *testing.T) {
 	outer, cancel := context.WithCancel(ctx)
 	err = run(outer, func(inner context.Context, _ *Ticket) error {
 		cancel()
-		<-inner.Done()
+		receive(t, inner.Done())
 		return inner.Err()
 	})
 	expect(t, err, context.Canceled)
@@ -251,11 +251,11 @@ func TestCloseCancelsTheBody(t *testing.T) {
 		c := s.dial(ReleaseOnClose(releases))
 		err := c.WithTicket(ctx, keyOf(t), func(inner context.Context, ticket *Ticket) error {
 			c.Close()
-			<-inner.Done()
-			<-ticket.Done()
+			receive(t, inner.Done())
+			receive(t, ticket.Done())
 			expect(t, context.Cause(inner), ErrLost)
 			return inner.Err()
-		}, Lease(unit))
+		}, Lease(3*unit))
 		expect(t, err, ErrLost)
 	}
 	s.expectEmpty()
@@ -275,7 +275,7 @@ func TestClosedClient(t *testing.T) {
 	s.eventually("it waits", func() bool { _, waiters := s.counts(); return waiters == 1 })
 	must(t, c.Close())
 	must(t, c.Close())
-	expect(t, <-waited, ErrClosed)
+	expect(t, receive(t, waited), ErrClosed)
 	_, err = c.Acquire(ctx, keyOf(t))
 	expect(t, err, ErrClosed)
 	_, err = c.Adopt(ctx, "1:k")
@@ -294,7 +294,7 @@ func TestFakeTickets(t *testing.T) {
 	}
 	must(t, ticket.Extend(ctx, time.Minute))
 	lose()
-	<-ticket.Done()
+	receive(t, ticket.Done())
 	expect(t, ticket.Release(ctx), ErrLost)
 	ticket, _ = FakeTicket(8, "a")
 	must(t, ticket.Release(ctx))
@@ -309,7 +309,7 @@ func TestFakeTickets(t *testing.T) {
 	ticket, lose = FakeTicket(10, "a")
 	err = ticket.scope(ctx, func(inner context.Context, _ *Ticket) error {
 		lose()
-		<-inner.Done()
+		receive(t, inner.Done())
 		return inner.Err()
 	})
 	expect(t, err, ErrLost)

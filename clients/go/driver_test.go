@@ -30,6 +30,7 @@ func overdue(t *testing.T) (server net.Conn, caughtUp chan struct{}) {
 		}
 		c.link.start(nowNs)
 	})
+	must(t, listener.(*net.TCPListener).SetDeadline(time.Now().Add(patience)))
 	server, err = listener.Accept()
 	must(t, err)
 	t.Cleanup(func() { server.Close() })
@@ -82,7 +83,7 @@ func TestAStallIsNotBlamedOnTheServer(t *testing.T) {
 				time.Sleep(stall)
 			})
 			must(t, err)
-			must(t, (<-result.done).err)
+			must(t, receive(t, result.done).err)
 		})
 	}
 }

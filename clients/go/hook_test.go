@@ -58,7 +58,7 @@ func TestEvents(t *testing.T) {
 	must(t, ticket.Release(ctx))
 	var kinds []string
 	for range 5 {
-		kinds = append(kinds, <-events)
+		kinds = append(kinds, receive(t, events))
 	}
 	if !slices.Equal(kinds, []string{"connected", "granted", "timed_out", "extended", "released"}) {
 		t.Fatal(kinds)
@@ -86,7 +86,7 @@ func TestAHookThatBlocks(t *testing.T) {
 	s.eventually("the overflow is logged", func() bool { return lines.has("the OnEvent hook is too slow") })
 	c.Close()
 	close(goOn)
-	if kind := <-seen; kind != "connected" {
+	if kind := receive(t, seen); kind != "connected" {
 		t.Fatal(kind)
 	}
 }
@@ -113,7 +113,7 @@ func TestAHookThatKeepsUpAgain(t *testing.T) {
 	h.offer(Connected{})
 	h.offer(Connected{})
 	h.offer(Connected{})
-	<-h.queue
+	receive(t, h.queue)
 	h.offer(Connected{})
 	h.log.drain(patience)
 	if !lines.has("has caught up") || !lines.has("dropped=2") || h.dropped != 0 {

@@ -84,8 +84,7 @@ func TestABadLoggerDelaysNothing(t *testing.T) {
 		s, ctx := sharedServer(t), testContext(t)
 		c, err := Dial(ctx, s.url, ConnectFor(patience), Logger(slog.New(warningHandler{slog.DiscardHandler, warned})))
 		must(t, err)
-		ticket, err := c.Acquire(ctx, keyOf(t, name), Lease(unit/2))
-		must(t, err)
+		ticket := acquireBriefly(t, c, keyOf(t, name))
 		select {
 		case <-ticket.Done():
 		case <-time.After(patience):
@@ -118,9 +117,8 @@ func TestAHookThatEndsItsGoroutineGetsTheNextEvent(t *testing.T) {
 // REQ-SCOPE-REPORT
 func TestADoneContextHidesNoLoss(t *testing.T) {
 	s := sharedServer(t)
-	ticket, err := s.dial().Acquire(testContext(t), keyOf(t), Lease(unit/2))
-	must(t, err)
-	<-ticket.Done()
+	ticket := acquireBriefly(t, s.dial(), keyOf(t))
+	receive(t, ticket.Done())
 	done, cancel := context.WithCancel(context.Background())
 	cancel()
 	for range 20 {

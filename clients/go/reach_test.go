@@ -90,7 +90,7 @@ func TestAGrantThatNobodyReceives(t *testing.T) {
 	c := s.dial(Logger(lines.logger()))
 	func() {
 		results := make(chan *Ticket, 1)
-		ticket, err := c.Acquire(ctx, keyOf(t), Lease(unit/2), AutoExtend(true))
+		ticket, err := c.Acquire(ctx, keyOf(t), Lease(3*unit), AutoExtend(true))
 		must(t, err)
 		results <- ticket
 	}()

@@ -99,10 +99,6 @@ func launch(t testing.TB, env []string, args ...string) *testServer {
 // start starts the server process. It fails the test if the server can't be started.
 func (s *testServer) start() {
 	s.t.Helper()
-	words := strings.Fields(os.Getenv("TICKETING_TEST_SERVER"))
-	if len(words) == 0 {
-		words = []string{"python3", "-m", "ticketing_server"}
-	}
 	dir, err := os.MkdirTemp("", "ticketing-go")
 	if err != nil {
 		s.t.Fatal(err)
@@ -114,12 +110,11 @@ func (s *testServer) start() {
 		s.t.Fatal(err)
 	}
 	defer output.Close()
-	words = append(append(words, s.args...), "--ready-file", readyFile)
-	s.command = exec.Command(words[0], words[1:]...)
+	s.command = exec.Command("../test-server.sh", append(s.args, "--ready-file", readyFile)...)
 	s.command.Env = append(os.Environ(), s.env...)
 	s.command.Stdout, s.command.Stderr = output, output
 	if err := s.command.Start(); err != nil {
-		s.t.Fatalf("%v: %v (TICKETING_TEST_SERVER names the command that starts a server)", words, err)
+		s.t.Fatal(err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- s.command.Wait() }()
@@ -135,8 +130,9 @@ func (s *testServer) start() {
 			return
 		}
 		if len(ended) > 0 || time.Now().After(deadline) {
+			s.command.Process.Kill()
 			said, _ := os.ReadFile(output.Name())
-			s.t.Fatalf("the server did not start: %v\n%s", words, said)
+			s.t.Fatalf("the server did not start: %v\n%s", s.command, said)
 		}
 	}
 }
@@ -163,7 +159,8 @@ func (s *testServer) startAgain() {
 // counts returns the number of tickets and waiters on the server.
 func (s *testServer) counts() (tickets, waiters int) {
 	s.t.Helper()
-	response, err := http.Get("http://" + s.ready["http-listen"] + "/status")
+	client := http.Client{Timeout: patience}
+	response, err := client.Get("http://" + s.ready["http-listen"] + "/status")
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -190,6 +187,29 @@ func (s *testServer) eventually(what string, holds func() bool) {
 	for deadline := time.Now().Add(patience); !holds(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			s.t.Fatalf("not so: %s", what)
+		}
+	}
+}
+
+// receive waits for a value from a channel, or for the channel to be closed.
+func receive[T any](t testing.TB, from <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-from:
+	case <-time.After(patience):
+		t.Fatalf("nothing was received within %v", patience)
+	}
+	return value
+}
+
+// acquireBriefly returns a ticket that soon expires. If even the grant is late, it tries a longer lease.
+func acquireBriefly(t testing.TB, c *Client, key string) *Ticket {
+	t.Helper()
+	for lease := unit / 4; ; lease *= 2 {
+		ticket, err := c.Acquire(testContext(t), key, Lease(lease))
+		if !errors.Is(err, ErrLost) || lease > patience {
+			must(t, err)
+			return ticket
 		}
 	}
 }
@@ -241,7 +261,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// resources counts this process's goroutines and sockets.
+// resources counts this process's goroutines and sockets. Without /proc, it finds no sockets.
 func resources() (goroutines, sockets int) {
 	entries, _ := os.ReadDir("/proc/self/fd")
 	for _, entry := range entries {

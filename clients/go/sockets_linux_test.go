@@ -2,13 +2,12 @@ package ticketing
 
 import (
 	"net"
-	"path/filepath"
 	"testing"
 )
 
 // The kernel refuses TCP options on a Unix socket, as some sandboxes do on every socket.
 func TestARefusedSocketOptionIsIgnored(t *testing.T) {
-	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "s")})
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: socketPath(t)})
 	must(t, err)
 	defer socket.Close()
 	raw, err := socket.SyscallConn()

@@ -76,7 +76,7 @@ func TestCancelAtTheGrant(t *testing.T) {
 		}
 		must(t, ticket.Release(ctx))
 		cancel()
-		if err := <-ended; err == nil {
+		if err := receive(t, ended); err == nil {
 			granted++
 		} else if !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
@@ -117,7 +117,7 @@ func TestRestartUnderWaiters(t *testing.T) {
 	s.eventually("all wait", func() bool { _, waiters := s.counts(); return waiters == 100 })
 	s.end(9)
 	s.startAgain() // In memory mode, a restart drops the holder; the first waiter gets the key.
-	<-done
+	receive(t, done)
 	if settled.Load() != 100 || overlaps.Load() != 0 {
 		t.Fatal(settled.Load(), overlaps.Load())
 	}

@@ -170,8 +170,17 @@ func TestIPv6AndNames(t *testing.T) {
 	expectText(t, err, "does not resolve")
 }
 
+// socketPath returns a path for a Unix socket outside TMPDIR, which may be too long for one.
+func socketPath(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "ticketing-go")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return filepath.Join(dir, "s")
+}
+
 func TestUnixSocket(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := socketPath(t)
 	s := startServer(t, nil, "--listen", "unix:"+path)
 	c, err := Dial(testContext(t), "ticketing+unix://"+path, ConnectFor(patience))
 	must(t, err)

@@ -59,13 +59,19 @@ func receive[T any](t *testing.T, from <-chan T) T {
 func startServer(t *testing.T, args ...string) string {
 	t.Helper()
 	ready := filepath.Join(t.TempDir(), "ready")
-	words := strings.Fields(cmp.Or(os.Getenv("TICKETING_TEST_SERVER"), "python3 -m ticketing_server"))
-	words = append(append(words, args...), "--listen", "127.0.0.1:0", "--http-listen", "off", "--ready-file", ready)
-	server := exec.Command(words[0], words[1:]...)
+	args = append(args, "--listen", "127.0.0.1:0", "--http-listen", "off", "--ready-file", ready)
+	server := exec.Command("../../test-server.sh", args...)
+	var said bytes.Buffer
+	server.Stderr = &said
 	expect(t, server.Start(), nil)
-	t.Cleanup(func() { server.Process.Kill(); server.Wait() })
+	ended := make(chan error, 1)
+	go func() { ended <- server.Wait() }()
+	t.Cleanup(func() { server.Process.Kill(); receive(t, ended) })
 	var found [][]byte
 	eventually(t, "the server is ready", func() bool {
+		if len(ended) > 0 {
+			t.Fatalf("the server did not start: %s", &said)
+		}
 		text, _ := os.ReadFile(ready)
 		found = regexp.MustCompile(`(?m)^url=(.+)\n`).FindSubmatch(text)
 		return found != nil
@@ -81,9 +87,18 @@ func newClient(t *testing.T, url string, options ...ticketing.Option) *ticketing
 	return client
 }
 
+// socketPath returns a path for a Unix socket outside TMPDIR, which may be too long for one.
+func socketPath(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "ticketing-go")
+	expect(t, err, nil)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return filepath.Join(dir, "s")
+}
+
 // unreachable returns a client whose server does not exist.
 func unreachable(t *testing.T) *ticketing.Client {
-	return newClient(t, "ticketing+unix://"+filepath.Join(t.TempDir(), "s"), ticketing.ReplyTimeout(unit/20))
+	return newClient(t, "ticketing+unix://"+socketPath(t), ticketing.ReplyTimeout(unit/20))
 }
 
 // schedule starts a scheduler that runs a job named "job" at once, and then not for an hour.
@@ -167,7 +182,7 @@ func TestAShutdownEndsTheWaitSilently(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	options := Options{OnUnavailable: func(_ string, err error) { t.Error(err) }}
-	client := newClient(t, "ticketing+unix://"+filepath.Join(t.TempDir(), "s"))
+	client := newClient(t, "ticketing+unix://"+socketPath(t))
 	_, err := NewLocker(client, 0, options).Lock(ctx, "job")
 	expect(t, err, context.Canceled)
 	elector := NewElector(client, "job", options)

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +30,7 @@ func done() context.Context {
 }
 
 func TestATickDoesNotWaitOutAnOutage(t *testing.T) {
-	client := newClient(t, "ticketing+unix://"+filepath.Join(t.TempDir(), "s"), ticketing.ReplyTimeout(time.Hour))
+	client := newClient(t, "ticketing+unix://"+socketPath(t), ticketing.ReplyTimeout(time.Hour))
 	results := make(chan error, 2)
 	options := Options{Logger: quiet, OnUnavailable: func(_ string, err error) { results <- err }}
 	go NewLocker(client, time.Second, options).Lock(t.Context(), "job")
@@ -86,7 +85,7 @@ func TestCloseReleasesAfterTheHold(t *testing.T) {
 }
 
 func TestAHoldThatEndsDuringAnOutageIsReleasedAfterIt(t *testing.T) {
-	url, socket, ctx := startServer(t), filepath.Join(t.TempDir(), "s"), t.Context()
+	url, socket, ctx := startServer(t), socketPath(t), t.Context()
 	ticket, err := newClient(t, url).Acquire(ctx, "job", ticketing.Lease(time.Hour))
 	expect(t, err, nil)
 	reference, err := ticket.HandOver()
