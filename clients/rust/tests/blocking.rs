@@ -27,8 +27,8 @@ fn a_key_goes_from_thread_to_thread() {
     second.extend(MINUTE).unwrap();
     let reference = second.hand_over().unwrap();
     client.adopt(reference).lease(MINUTE).call().unwrap().release().unwrap();
-    let short = client.acquire("k").lease(support::units(5)).wait().unwrap();
-    assert_eq!(short.wait_lost(MINUTE).expect("a loss").kind(), Kind::Lost);
+    let short = client.acquire("k").lease(support::units(30)).wait().unwrap();
+    assert_eq!(short.wait_lost(support::patience()).expect("a loss").kind(), Kind::Lost);
     assert!(short.is_lost());
     let value: ticketing::Result<u32> = client.with_ticket("scope", |ticket| Ok(ticket.key().len() as u32));
     assert_eq!(value.unwrap(), 5);

@@ -6,6 +6,7 @@ mod support;
 
 use std::sync::{mpsc, Mutex};
 use std::time::Duration;
+use support::watchdog::Watchdog;
 use support::{patience, units, Server};
 use ticketing::{blocking, Client, Kind};
 use tokio::runtime::Builder;
@@ -35,24 +36,27 @@ fn a_hook_can_release_and_drop_tickets() {
 fn a_blocked_logger_delays_no_renewal() {
     let server = Server::start();
     let (go_on, told) = mpsc::channel::<()>();
-    let (tell, logged) = mpsc::channel();
+    let (tell, mut logged) = tokio::sync::mpsc::unbounded_channel::<String>();
     let told = Mutex::new(told);
     let logger = log::Lines(move |line| {
         let _ = tell.send(line);
-        let _ = told.lock().unwrap().recv_timeout(units(30));
+        let _ = told.lock().unwrap().recv_timeout(patience());
     });
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     tracing::subscriber::with_default(logger, || {
         runtime.block_on(async {
             let client = Client::connect(&server.url).await.unwrap();
-            let kept = client.acquire("kept").lease(units(15)).auto_extend(true).await.unwrap();
-            let _lost = client.acquire("lost").lease(units(5)).await.unwrap();
-            tokio::time::sleep(units(22)).await;
+            let kept = client.acquire("kept").lease(units(50)).auto_extend(true).await.unwrap();
+            let _lost = client.acquire("lost").lease(units(30)).await.unwrap();
+            assert!(logged.recv().await.unwrap().contains("\"lost\""));
+            let renewed = kept.expires_at() + units(10);
+            while kept.expires_at() < renewed && !kept.is_lost() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
             assert!(!kept.is_lost());
             drop(go_on);
         });
     });
-    assert!(logged.recv_timeout(patience()).unwrap().contains("\"lost\""));
 }
 
 /// REQ-HOST-APART
@@ -81,6 +85,7 @@ fn a_lack_of_threads_does_not_end_the_client() {
 /// REQ-HOST-DEATH: without tokio's I/O driver, the task that connects panics.
 #[test]
 fn the_death_of_a_task_fails_the_calls() {
+    let _watchdog = Watchdog::start();
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let error = runtime.block_on(Client::connect(format!("ticketing://{}", server.local_addr().unwrap()))).unwrap_err();

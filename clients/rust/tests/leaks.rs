@@ -9,6 +9,7 @@ use support::{counts, patience, Server};
 use ticketing::{blocking, Client, Kind};
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "this system has no /proc")]
 fn clients_leave_no_task_no_thread_and_no_socket() {
     let server = Arc::new(Server::start());
     ten_thousand_tokio_clients(&server);

@@ -166,7 +166,7 @@ async fn a_lost_ticket_says_so_and_why() {
         .connect()
         .await
         .unwrap();
-    let ticket = client.acquire("k").lease(support::units(5)).await.unwrap();
+    let ticket = client.acquire("k").lease(support::units(30)).await.unwrap();
     let lost = ticket.lost();
     let error = tokio::spawn(lost).await.unwrap();
     assert_eq!(error.kind(), Kind::Lost);

@@ -1,15 +1,19 @@
 //! Tests the fake client.
 
+mod support;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::task::{Context, Wake};
 use std::time::Duration;
+use support::watchdog::Watchdog;
 use ticketing::{FakeClient, Kind, Lost, LostReason, Result};
 
 #[test]
 fn a_key_is_held_until_it_is_released() -> Result<()> {
+    let _watchdog = Watchdog::start();
     let client = FakeClient::new().blocking();
     let ticket = client.acquire_set(["b", "a"]).lease(Duration::from_millis(1)).wait()?;
     assert!(ticket.remaining() > Duration::from_secs(3600));
@@ -24,6 +28,7 @@ fn a_key_is_held_until_it_is_released() -> Result<()> {
 
 #[tokio::test]
 async fn a_loss_cancels_the_body_and_frees_the_key() -> Result<()> {
+    let _watchdog = Watchdog::start();
     let fake = FakeClient::new();
     let body = |_| {
         fake.lose("k");
@@ -36,6 +41,7 @@ async fn a_loss_cancels_the_body_and_frees_the_key() -> Result<()> {
 
 #[tokio::test]
 async fn a_key_stays_held_during_a_hand_over() -> Result<()> {
+    let _watchdog = Watchdog::start();
     let client = FakeClient::new().client();
     let reference = client.acquire("k").await?.hand_over()?;
     assert!(client.try_acquire("k").await?.is_none());
@@ -48,6 +54,7 @@ async fn a_key_stays_held_during_a_hand_over() -> Result<()> {
 
 #[tokio::test]
 async fn closing_loses_tickets_and_fails_later_calls() -> Result<()> {
+    let _watchdog = Watchdog::start();
     let client = FakeClient::new().client();
     let ticket = client.acquire("k").await?;
     client.ping().await?;

@@ -2,13 +2,18 @@
 
 #![allow(dead_code)] // Each test binary uses only part of this module.
 
+pub mod watchdog;
+
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use watchdog::Watchdog;
 
 /// Returns a multiple of the unit of all real time in the tests. TEST_TIME_SCALE stretches it.
 pub fn units(count: u32) -> Duration {
@@ -21,6 +26,8 @@ pub fn patience() -> Duration {
     units(600)
 }
 
+const LAUNCHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../test-server.sh");
+
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 
 /// A temporary directory that is deleted on drop.
@@ -29,7 +36,8 @@ pub struct Folder(pub PathBuf);
 impl Folder {
     pub fn new() -> Self {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("ticketing-rust-{}-{number}", std::process::id()));
+        // TMPDIR may be too long for the path of a Unix socket.
+        let path = PathBuf::from(format!("/tmp/ticketing-rust-{}-{number}", std::process::id()));
         std::fs::create_dir_all(&path).expect("a folder");
         Self(path)
     }
@@ -46,7 +54,8 @@ impl Drop for Folder {
 }
 
 pub struct Server {
-    child: Child,
+    child: Arc<Mutex<Child>>,
+    _watchdog: Watchdog,
     folder: Folder,
     ready: HashMap<String, String>,
     pub url: String,
@@ -59,14 +68,10 @@ impl Server {
 
     /// Starts a server. Fails the test if the server program is not available.
     pub fn with(arguments: &[&str], environment: &[(&str, &str)]) -> Self {
-        let given = std::env::var("TICKETING_TEST_SERVER").unwrap_or_default();
-        let given = if given.trim().is_empty() { "python3 -m ticketing_server".to_owned() } else { given };
-        let words: Vec<&str> = given.split_whitespace().collect();
         let folder = Folder::new();
         let (ready_file, output) = (folder.file("ready"), folder.file("output"));
         let log = std::fs::File::create(&output).expect("a file");
-        let mut child = Command::new(words[0])
-            .args(&words[1..])
+        let child = Command::new(LAUNCHER)
             .args(arguments)
             .args(["--ready-file", &ready_file])
             .envs(environment.iter().copied())
@@ -74,21 +79,23 @@ impl Server {
             .stdout(log.try_clone().expect("a file"))
             .stderr(log)
             .spawn()
-            .unwrap_or_else(|error| panic!("{words:?}: {error} (TICKETING_TEST_SERVER names the command)"));
+            .expect(LAUNCHER);
+        let child = watchdog::kill_after_a_hang(child);
         let deadline = Instant::now() + patience();
         let ready = loop {
             let text = std::fs::read_to_string(&ready_file).unwrap_or_default();
             if text.contains("pid=") {
                 break text.lines().filter_map(|line| line.split_once('=')).map(own).collect::<HashMap<_, _>>();
             }
-            let ended = child.try_wait().expect("its state");
+            let ended = child.lock().unwrap().try_wait().expect("its state");
             if ended.is_some() || Instant::now() > deadline {
+                let _ = child.lock().unwrap().kill(); // It may be gone already.
                 panic!("the server did not start:\n{}", std::fs::read_to_string(&output).unwrap_or_default());
             }
             std::thread::sleep(Duration::from_millis(20));
         };
         let url = ready["url"].clone();
-        Self { child, folder, ready, url }
+        Self { child, _watchdog: Watchdog::start(), folder, ready, url }
     }
 
     /// Kills the server and restarts it on the same port.
@@ -100,8 +107,9 @@ impl Server {
     }
 
     pub fn kill(&mut self) {
-        self.child.kill().expect("its end");
-        self.child.wait().expect("its end");
+        let mut child = self.child.lock().unwrap();
+        child.kill().expect("its end");
+        child.wait().expect("its end");
     }
 
     fn metric(&self, page: &str, name: &str) -> f64 {
@@ -143,8 +151,9 @@ fn own((name, value): (&str, &str)) -> (String, String) {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = self.child.kill(); // It may be gone already.
-        let _ = self.child.wait();
+        let mut child = self.child.lock().unwrap();
+        let _ = child.kill(); // It may be gone already.
+        let _ = child.wait();
         let _ = &self.folder;
     }
 }
