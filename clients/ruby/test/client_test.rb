@@ -101,7 +101,7 @@ module Ticketing
           end
         end
         expect_empty
-        client.acquire('cancelled', wait_timeout: 30).release
+        client.acquire('cancelled', wait_timeout: TestServer::PATIENCE_S).release
       end
     end
 
@@ -165,7 +165,7 @@ module Ticketing
     # REQ-RESEND-ONCE: if the server is killed while callers are waiting, each call still completes
     # exactly once.
     def test_a_server_killed_under_a_hundred_waiting_callers
-      folder = Dir.mktmpdir
+      folder = socket_folder
       server = TestServer.new('--listen', "unix:#{folder}/socket")
       connect(server) do |client|
         first = client.acquire('queue')
@@ -191,7 +191,7 @@ module Ticketing
     # REQ-SHUT-ENDS: opening and closing many clients leaks no threads or file descriptors.
     def test_many_clients_leave_nothing_behind
       connect(&:ping)
-      counts = -> { [Thread.list.size, Dir.children('/proc/self/fd').size] }
+      counts = -> { [Thread.list.size, descriptor_count] }
       before = counts.call
       workers = Array.new(20) { Thread.new { (5 * (REPEATS**2)).times { connect(&:ping) } } }
       workers.each(&:join)
@@ -224,13 +224,13 @@ module Ticketing
     def test_a_forgotten_ticket_ends_with_its_lease
       output = StringIO.new
       Ticketing.connect(TestServer.shared.url, logger: Logger.new(output)) do |client|
-        Thread.new { client.acquire('forgotten', lease: 20 * UNIT_S, auto_extend: true) && nil }.join
+        Thread.new { client.acquire('forgotten', lease: 60 * UNIT_S, auto_extend: true) && nil }.join
         TestServer.eventually('the key is free') do
           GC.start
           client.try_acquire('forgotten')&.release
           output.string.include?('dropped without a release')
         end
-        client.acquire('forgotten', wait_timeout: 30).release
+        client.acquire('forgotten', wait_timeout: TestServer::PATIENCE_S).release
       end
     end
 
@@ -266,11 +266,11 @@ module Ticketing
       fillers = Array.new(3) { Socket.new(:INET, :STREAM) } # These fill the listen backlog.
       fillers.each { |socket| socket.connect_nonblock(address, exception: false) }
       GC.disable
-      before = Dir.children('/proc/self/fd').size
+      before = descriptor_count
       attempt = Thread.new { Transport.new.open(Endpoint.new('127.0.0.1', address.ip_port)) }
-      TestServer.eventually('the attempt waits') { Dir.children('/proc/self/fd').size > before && attempt.stop? }
+      TestServer.eventually('the attempt waits') { descriptor_count > before && attempt.stop? }
       attempt.kill.join
-      assert_equal before, Dir.children('/proc/self/fd').size
+      assert_equal before, descriptor_count
     ensure
       GC.enable
       [listener, *fillers].each(&:close)

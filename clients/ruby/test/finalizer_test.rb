@@ -1,12 +1,12 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
-require 'minitest/mock'
 
 module Ticketing
   # Tests calls from finalizers, which run on whichever thread collects garbage.
   class FinalizerTest < Minitest::Test
     include Connecting
+    include Stubbing
 
     # Runs the block in a child process, because a client that hangs would keep the tests from ending.
     def in_a_child
@@ -92,7 +92,7 @@ module Ticketing
           after_release = Thread::Queue.new
           real = Socket.method(:new)
           finalizer = proc { after_release << (ticket.release || ticket.inspect) }
-          Socket.stub(:new, ->(*args) { real.call(*args).tap { finalize(&finalizer) } }) do
+          with_stub(Socket, :new, ->(*args) { real.call(*args).tap { finalize(&finalizer) } }) do
             proxy.cut
             refute_match(/released>/, after_release.pop)
           end
@@ -106,7 +106,7 @@ module Ticketing
         client = connect
         ticket = client.acquire(name)
         core = client.send(:driver).instance_variable_get(:@core)
-        core.stub(:abort, ->(*) { finalize { ticket.release } }) { client.close }
+        with_stub(core, :abort, ->(*) { finalize { ticket.release } }) { client.close }
       end
     end
   end

@@ -5,13 +5,13 @@ require 'minitest/autorun'
 require 'json'
 require 'logger'
 require 'net/http'
-require 'shellwords'
 require 'timeout'
 require 'tmpdir'
 require 'ticketing'
 require 'ticketing/testing'
 require_relative '../adapter/codec'
 require_relative 'proxy'
+require_relative 'stubbing'
 
 # Keep the developer's environment variables from affecting the clients and servers under test.
 ENV.delete_if { |name, _| name.start_with?('TICKETING_') && name != 'TICKETING_TEST_SERVER' }
@@ -23,7 +23,7 @@ UNIT_S = 0.05 * Float(ENV.fetch('TEST_TIME_SCALE', 1))
 class TestServer
   # How long tests wait for an expected event. The limit allows for a heavily loaded machine.
   PATIENCE_S = 1200 * UNIT_S
-  COMMAND = Shellwords.split(ENV.fetch('TICKETING_TEST_SERVER', 'python3 -m ticketing_server'))
+  LAUNCHER = File.expand_path('../../test-server.sh', __dir__)
 
   # The shared server for tests that don't need special configuration.
   def self.shared
@@ -72,7 +72,7 @@ class TestServer
   def start(listen = nil)
     Dir.mktmpdir do |folder|
       ready = File.join(folder, 'ready')
-      words = [*COMMAND, *@arguments, *(['--listen', listen] if listen), '--http-listen', '127.0.0.1:0', '--ready-file',
+      words = [LAUNCHER, *@arguments, *(['--listen', listen] if listen), '--http-listen', '127.0.0.1:0', '--ready-file',
                ready]
       @pid = Process.spawn(*words, out: File.join(folder, 'log'), err: %i[child out])
       TestServer.eventually("#{words.join(' ')} is ready") do
@@ -84,6 +84,25 @@ class TestServer
       @ready = File.readlines(ready, chomp: true).to_h { |line| line.split('=', 2) }
     end
   end
+end
+
+# Fails a test that hangs, with a backtrace of its wait. This bounds every `pop` and `join`.
+module Watchdog
+  LIMIT_S = 5 * TestServer::PATIENCE_S
+
+  def run
+    watchdog = Thread.new(Thread.current) do |test|
+      loop do # The test's clean-up may hang too.
+        sleep LIMIT_S
+        test.raise(Minitest::Assertion, "the test has not ended after #{LIMIT_S} s")
+      end
+    end
+    super
+  ensure
+    watchdog.kill.join
+  end
+
+  Minitest::Test.prepend(self)
 end
 
 # Helpers for tests that use real clients.
@@ -110,6 +129,16 @@ module Connecting
       nil
     end.join(wait ? nil : 0)
     true
+  end
+
+  # Creates a temporary folder outside TMPDIR, which may be too long for the path of a Unix socket.
+  def socket_folder(&block)
+    Dir.mktmpdir('ticketing', '/tmp', &block)
+  end
+
+  def descriptor_count
+    skip 'this system has no /proc' unless File.directory?('/proc/self/fd')
+    Dir.children('/proc/self/fd').size
   end
 
   def with_variables(variables)

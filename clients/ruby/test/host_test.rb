@@ -1,13 +1,13 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
-require 'minitest/mock'
 require 'stringio'
 
 module Ticketing
   # Tests the client against what its host does: slow callbacks, dying threads and unwinding.
   class HostTest < Minitest::Test
     include Connecting
+    include Stubbing
 
     def setup
       @output = StringIO.new
@@ -104,7 +104,7 @@ module Ticketing
     def test_a_call_that_runs_out_of_memory_fails_instead_of_hanging
       connect do |client|
         [Request, Ticket].each do |type|
-          type.stub(:new, ->(*) { raise NoMemoryError }) do
+          with_stub(type, :new, ->(*) { raise NoMemoryError }) do
             assert_raises(ClosedError) { patiently { client.acquire(name) } }
           end
           assert_nil client.ping
@@ -117,7 +117,7 @@ module Ticketing
     def test_the_client_reconnects_while_ruby_can_start_no_thread
       TestProxy.open do |proxy|
         Ticketing.connect("ticketing://127.0.0.1:#{proxy.port}", logger: @logger) do |client|
-          Threads.stub(:start, nil) do
+          with_stub(Threads, :start, nil) do
             proxy.cut
             assert client.acquire(name) { true }
           end
@@ -190,7 +190,7 @@ module Ticketing
 
     # REQ-CONNECT-LAZY
     def test_a_lazy_client_connects_on_first_use
-      Dir.mktmpdir do |folder|
+      socket_folder do |folder|
         Ticketing.connect("ticketing+unix://#{folder}/socket", lazy: true) do |client|
           server = TestServer.new('--listen', "unix:#{folder}/socket")
           assert client.acquire(name) { true }

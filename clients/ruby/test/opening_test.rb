@@ -1,13 +1,13 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
-require 'minitest/mock'
 require 'stringio'
 
 module Ticketing
   # Tests the first connection.
   class OpeningTest < Minitest::Test
     include Connecting
+    include Stubbing
 
     def test_refused_socket_options_are_ignored
       server = TestServer.shared
@@ -17,7 +17,7 @@ module Ticketing
         refused += 1
         raise Errno::ENOPROTOOPT
       end
-      Socket.stub(:new, socket) { Transport.new.open(Urls.parse(server.url).first.first).close }
+      with_stub(Socket, :new, socket) { Transport.new.open(Urls.parse(server.url).first.first).close }
       assert_equal Socket.const_defined?(:TCP_USER_TIMEOUT) ? 2 : 1, refused
     end
 
@@ -42,7 +42,7 @@ module Ticketing
         connecting.raise(Timeout::Error)
         Thread.stop
       end
-      Addrinfo.stub(:getaddrinfo, resolver) do
+      with_stub(Addrinfo, :getaddrinfo, resolver) do
         assert_raises(Timeout::Error) { Ticketing.connect(url, connect_for: :forever, logger: Logger.new(output)) }
       end
       TestServer.eventually('a line is logged') { !output.string.empty? }

@@ -1,12 +1,12 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
-require 'minitest/mock'
 
 module Ticketing
   # Tests how a batch of callers is woken.
   class RelayTest < Minitest::Test
     include Connecting
+    include Stubbing
 
     Sleeper = Struct.new(:woken) do
       def signal
@@ -41,7 +41,9 @@ module Ticketing
     def test_callers_that_wake_nobody_strand_nobody
       connect do |client|
         driver = client.instance_variable_get(:@driver)
-        driver.stub(:pass_on, nil) { patiently { assert_equal 10, batch(client, &:release).map(&:value).grep(Ticket).size } }
+        with_stub(driver, :pass_on, nil) do
+          patiently { assert_equal 10, batch(client, &:release).map(&:value).grep(Ticket).size }
+        end
       end
     end
 
@@ -49,7 +51,7 @@ module Ticketing
       connect do |client|
         driver = client.instance_variable_get(:@driver)
         relay = driver.instance_variable_get(:@relay)
-        relay.stub(:keep_going, nil) do
+        with_stub(relay, :keep_going, nil) do
           threads = batch(client, &:release)
           client.ping # The grants have been read by now.
           driver.instance_variable_get(:@thread).kill.join
