@@ -85,6 +85,13 @@
           <!-- The optimizing JIT compiler doesn't pay off in such a short run. -->
           <argLine>-XX:TieredStopAtLevel=1</argLine>
           <trimStackTrace>false</trimStackTrace>
+          <properties>
+            <!-- The extension Watchdog replaces JUnit's fixed timeout. -->
+            <configurationParameters>
+              junit.jupiter.extensions.autodetection.enabled = true
+              junit.jupiter.execution.timeout.mode = disabled
+            </configurationParameters>
+          </properties>
         </configuration>
       </plugin>
       <plugin>

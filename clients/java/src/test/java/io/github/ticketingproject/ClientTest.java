@@ -18,6 +18,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 
@@ -29,6 +30,29 @@ class ClientTest {
         TicketingException error = assertThrows(TicketingException.class, body);
         assertEquals(kind, error.kind(), error.getMessage());
         return error;
+    }
+
+    /**
+     * Runs the body under a lease that soon expires. If even the grant is late, tries a longer
+     * lease.
+     */
+    static <T> T withBriefTicket(TicketingClient client, String key, TicketBody<T, Exception> body)
+            throws Exception {
+        AtomicBoolean granted = new AtomicBoolean();
+        TicketBody<T, Exception> noting =
+                ticket -> {
+                    granted.set(true);
+                    return body.run(ticket);
+                };
+        for (Duration lease = TestServer.UNIT.dividedBy(4); ; lease = lease.multipliedBy(2)) {
+            try {
+                return client.withTicket(key, new AcquireOptions().withLease(lease), noting);
+            } catch (TicketingException e) {
+                if (granted.get() || e.kind() != Kind.LOST) {
+                    throw e;
+                }
+            }
+        }
     }
 
     @Test
@@ -87,11 +111,10 @@ class ClientTest {
     @Test
     void aLostTicketIsReported() throws Exception {
         try (TicketingClient client = TestServer.shared().client().build()) {
-            AcquireOptions brief = new AcquireOptions().withLease(TestServer.UNIT.dividedBy(2));
             TicketBody<String, Exception> untilLost =
                     ticket -> ticket.lost().toCompletableFuture().get().name();
             TicketingException lost =
-                    fails(Kind.LOST, () -> client.withTicket("lost", brief, untilLost));
+                    fails(Kind.LOST, () -> withBriefTicket(client, "lost", untilLost));
             assertTrue(lost.lostReason().isPresent());
             Exception own = new Exception("the body's own");
             TicketBody<Void, Exception> failing =
@@ -101,7 +124,7 @@ class ClientTest {
                     };
             assertSame(
                     own,
-                    assertThrows(Exception.class, () -> client.withTicket("lost", brief, failing)));
+                    assertThrows(Exception.class, () -> withBriefTicket(client, "lost", failing)));
             assertInstanceOf(TicketingException.class, own.getSuppressed()[0]);
             assertEquals(7, client.<Integer, RuntimeException>withTicket("lost", ticket -> 7));
         }
@@ -156,7 +179,7 @@ class ClientTest {
         try (TicketingClient client = TestServer.shared().client().logger(log).build()) {
             AcquireOptions renewed =
                     new AcquireOptions()
-                            .withLease(TestServer.UNIT.multipliedBy(2))
+                            .withLease(TestServer.UNIT.multipliedBy(5))
                             .withAutoExtend(true);
             Ticket kept = client.acquire("kept", renewed);
             client.acquire("forgotten", renewed);

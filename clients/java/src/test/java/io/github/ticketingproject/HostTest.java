@@ -132,7 +132,6 @@ class HostTest {
     @Test
     void anInterruptHidesNoLoss() throws Exception {
         try (TicketingClient client = TestServer.shared().client().build()) {
-            AcquireOptions brief = new AcquireOptions().withLease(TestServer.UNIT.dividedBy(2));
             TicketBody<String, Exception> interrupted =
                     ticket -> {
                         await(ticket.lost());
@@ -140,7 +139,8 @@ class HostTest {
                         return "half done";
                     };
             try {
-                ClientTest.fails(Kind.LOST, () -> client.withTicket("hidden", brief, interrupted));
+                ClientTest.fails(
+                        Kind.LOST, () -> ClientTest.withBriefTicket(client, "hidden", interrupted));
             } finally {
                 assertTrue(Thread.interrupted());
             }

@@ -34,8 +34,8 @@ final class Programs {
         List<String> words = new ArrayList<>(command);
         words.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
         words.addAll(List.of("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
-        words.addAll(List.of(flags));
         words.addAll(List.of("-cp", System.getProperty("java.class.path")));
+        words.addAll(List.of(flags));
         words.addAll(List.of(Programs.class.getName(), name, url));
         Process process = new ProcessBuilder(words).redirectErrorStream(true).start();
         try {

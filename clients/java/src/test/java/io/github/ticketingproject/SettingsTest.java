@@ -86,6 +86,11 @@ class SettingsTest {
     @Test
     void aSecretThatJavaGarblesWithoutALocale() throws Exception {
         assumeTrue(System.getProperty("os.name").equals("Linux"), "the locale matters on Linux");
+        // Without a locale, Java can't load classes from a clone whose path has an accent.
+        ProcessBuilder copy =
+                new ProcessBuilder(
+                        "cp", "-R", "target/classes", "target/test-classes", folder.toString());
+        assertEquals(0, copy.start().waitFor());
         Path file = Files.writeString(folder.resolve("secret"), "0123456789abcdefü");
         try (TestServer server = new TestServer("--secret-file", file.toString())) {
             // A shell reads the secret, because this JVM may have no locale either.
@@ -99,9 +104,10 @@ class SettingsTest {
         }
     }
 
-    private static String ping(TestServer server, String variables) throws Exception {
-        List<String> shell = List.of("sh", "-c", "exec env -i " + variables + " \"$@\"", "sh");
-        return Programs.runUnder(shell, "ping", server.url());
+    private String ping(TestServer server, String variables) throws Exception {
+        String script = "cd \"$0\" && exec env -i " + variables + " \"$@\"";
+        List<String> shell = List.of("sh", "-c", script, folder.toString());
+        return Programs.runUnder(shell, "ping", server.url(), "-cp", "classes:test-classes");
     }
 
     /** Returns a named pipe that gives this text to its first reader, and blocks any other. */

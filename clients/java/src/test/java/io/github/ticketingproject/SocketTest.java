@@ -22,10 +22,22 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.AnnotatedElementContext;
+import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.api.io.TempDirFactory;
 
 /** Tests how the client uses its socket. */
 class SocketTest {
+    /** The usual temporary folder may be too long for the path of a Unix socket. */
+    static final class ShortFolder implements TempDirFactory {
+        @Override
+        public Path createTempDirectory(AnnotatedElementContext element, ExtensionContext context)
+                throws IOException {
+            return Files.createTempDirectory(Path.of("/tmp"), "ticketing");
+        }
+    }
+
     private static <T> T await(CompletionStage<T> stage) throws Exception {
         return stage.toCompletableFuture().get(TestServer.PATIENCE_S, TimeUnit.SECONDS);
     }
@@ -52,7 +64,8 @@ class SocketTest {
 
     /** The requests that wait for the first connection overflow a Unix socket's buffer. */
     @Test
-    void theWriterFinishesAPartialWrite(@TempDir Path folder) throws Exception {
+    void theWriterFinishesAPartialWrite(@TempDir(factory = ShortFolder.class) Path folder)
+            throws Exception {
         SilentLogger log = new SilentLogger();
         AcquireOptions options = new AcquireOptions().withLease(Duration.ofMinutes(10));
         Path path = folder.resolve("s");

@@ -20,7 +20,6 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
 /** Stress tests for high concurrency and race conditions. */
 @Tag("slow")
@@ -162,7 +161,6 @@ class StressTest {
 
     /** REQ-SHUT-ENDS: opening and closing 10,000 clients leaks no threads or file descriptors. */
     @Test
-    @Timeout(value = 10, unit = TimeUnit.MINUTES)
     void tenThousandClientsLeaveNothingBehind() throws Exception {
         TestServer server = TestServer.shared();
         server.client().build().close();
@@ -186,7 +184,8 @@ class StressTest {
 
     private static long descriptors() {
         String[] open = new File("/proc/self/fd").list();
-        return open == null ? 0 : open.length;
+        assumeTrue(open != null, "this system has no /proc");
+        return open.length;
     }
 
     private static long threads() {

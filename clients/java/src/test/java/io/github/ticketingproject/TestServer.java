@@ -8,7 +8,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -41,8 +40,6 @@ final class TestServer implements AutoCloseable {
     static synchronized TestServer shared() throws Exception {
         if (shared == null) {
             shared = new TestServer();
-            Runtime.getRuntime()
-                    .addShutdownHook(new Thread(() -> shared.process.destroyForcibly()));
         }
         return shared;
     }
@@ -88,13 +85,21 @@ final class TestServer implements AutoCloseable {
         Files.delete(folder);
     }
 
+    /** Searches upwards, because the frameworks' tests run in a deeper folder. */
+    private static Path launcher() {
+        for (Path at = Path.of("").toAbsolutePath(); at != null; at = at.getParent()) {
+            Path launcher = at.resolve("clients/test-server.sh");
+            if (Files.exists(launcher)) {
+                return launcher;
+            }
+        }
+        throw new IllegalStateException("the tests must run inside the clone");
+    }
+
     private void start(String listen) throws Exception {
         Path file = folder.resolve("ready");
         Files.deleteIfExists(file);
-        String command =
-                System.getenv()
-                        .getOrDefault("TICKETING_TEST_SERVER", "python3 -m ticketing_server");
-        List<String> words = new ArrayList<>(Arrays.asList(command.split(" ")));
+        List<String> words = new ArrayList<>(List.of(launcher().toString()));
         words.addAll(arguments);
         if (!arguments.contains("--listen")) {
             words.addAll(List.of("--listen", listen));
@@ -102,6 +107,7 @@ final class TestServer implements AutoCloseable {
         words.addAll(List.of("--http-listen", "127.0.0.1:0", "--ready-file", file.toString()));
         File log = folder.resolve("log").toFile();
         process = new ProcessBuilder(words).redirectErrorStream(true).redirectOutput(log).start();
+        Runtime.getRuntime().addShutdownHook(new Thread(process::destroyForcibly));
         eventually(
                 "the server is ready",
                 () -> {
