@@ -73,7 +73,14 @@ namespace Ticketing.Tests
             Assert.Throws<TicketingException>(() => new TicketingClient("nonsense"));
             var server = IPEndPoint.Parse(Shared.Address);
             var frozen = new TcpListener(IPAddress.Parse("127.0.0.2"), server.Port);
-            frozen.Start();
+            try
+            {
+                frozen.Start();
+            }
+            catch (SocketException problem) when (problem.SocketErrorCode == SocketError.AddressNotAvailable)
+            {
+                throw new SkipException("this system has only one loopback address");
+            }
             var lookups = 0;
             var options = new ClientOptions { Log = (level, text) => { } };
             await using var client = new TicketingClient($"ticketing://locks:{server.Port}", options);

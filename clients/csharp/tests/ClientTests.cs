@@ -1,4 +1,5 @@
 using System;
+using System.Collections.Concurrent;
 using System.Collections.Generic;
 using System.Linq;
 using System.Net.Sockets;
@@ -109,7 +110,7 @@ namespace Ticketing.Tests
         public async Task ASlowAndFailingHookDelaysNothing()
         {
             var seen = new List<EventKind>();
-            var lines = new List<string>();
+            var lines = new ConcurrentQueue<string>();
             using var goOn = new ManualResetEventSlim();
             await using var client = await TestServer.Shared.ConnectAsync(new ClientOptions
             {
@@ -120,19 +121,14 @@ namespace Ticketing.Tests
                         seen.Add(what.Kind);
                     throw new InvalidOperationException("the hook fails");
                 },
-                Log = (level, text) =>
-                {
-                    lock (lines)
-                        lines.Add($"{level} {text}");
-                },
+                Log = (level, text) => lines.Enqueue($"{level} {text}"),
             });
             await (await client.AcquireAsync("hook")).ReleaseAsync();
             Assert.Empty(seen); // The hook is still handling the first event.
             goOn.Set();
             await TestServer.EventuallyAsync("all events came", () => seen.Count == 3);
             Assert.Equal(new[] { EventKind.Connected, EventKind.Granted, EventKind.Released }, seen);
-            lock (lines)
-                Assert.Contains("Error OnEvent failed", string.Join("\n", lines));
+            await TestServer.EventuallyAsync("it is logged", () => string.Concat(lines).Contains("Error OnEvent failed"));
         }
 
         [Fact]

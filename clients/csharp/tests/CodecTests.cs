@@ -3,7 +3,6 @@ using System.Collections.Generic;
 using System.Globalization;
 using System.IO;
 using System.Linq;
-using System.Runtime.CompilerServices;
 using Ticketing.Adapter;
 using Ticketing.Wire;
 using Xunit;
@@ -14,9 +13,6 @@ namespace Ticketing.Tests
     public class CodecTests
     {
         private static readonly string[] NoFields = "id frame dir flags why wire error layer answer hash result".Split(' ');
-
-        internal static string Repository([CallerFilePath] string here = "") =>
-            Path.GetFullPath(Path.Combine(Path.GetDirectoryName(here)!, "..", "..", ".."));
 
         // REQ-FRAME-BYTES: each test vector encodes to the expected bytes and decodes to the expected fields.
         [Theory]
@@ -100,7 +96,7 @@ namespace Ticketing.Tests
 
         private static List<Dictionary<string, string>> Stanzas(string name)
         {
-            var text = File.ReadAllText(Path.Combine(Repository(), "spec", "vectors", name));
+            var text = File.ReadAllText(Path.Combine(TestServer.Repository, "spec", "vectors", name));
             var stanzas = text.Trim().Split("\n\n").Skip(1).Select(part => part.Split('\n').Select(line => line.Split(':', 2))
                 .ToDictionary(pair => pair[0], pair => pair[1].TrimStart())).ToList();
             Assert.NotEqual(0, stanzas.Count);

@@ -15,9 +15,17 @@ namespace Ticketing.Tests
     /// <summary>Tests the client inside programs that block, stop or exit.</summary>
     public class HostTests
     {
-        private static readonly AcquireOptions Renewed = new AcquireOptions { Lease = 15 * Unit, AutoExtend = true };
-        private static readonly AcquireOptions Brief = new AcquireOptions { Lease = 10 * Unit };
+        private static readonly AcquireOptions Renewed = new AcquireOptions { Lease = 50 * Unit, AutoExtend = true };
+        private static readonly AcquireOptions Brief = new AcquireOptions { Lease = 30 * Unit };
         private static readonly AcquireOptions Hour = new AcquireOptions { Lease = TimeSpan.FromHours(1) };
+
+        /// <summary>Waits for the ticket's next renewal, without using the thread pool.</summary>
+        private static void ExpectRenewal(Ticket ticket)
+        {
+            var later = ticket.ExpiresAt + ticket.Lease / 6;
+            Assert.True(SpinWait.SpinUntil(() => ticket.ExpiresAt > later || ticket.LostReason != null, Patience));
+            Assert.Null(ticket.LostReason);
+        }
 
         // REQ-HOST-APART: with no thread left in the pool, one ticket is renewed and the other is reported lost.
         [Fact]
@@ -33,9 +41,8 @@ namespace Ticketing.Tests
             {
                 for (var item = 0; item < 400; item++)
                     ThreadPool.QueueUserWorkItem(_ => gate.Wait());
-                Thread.Sleep(Renewed.Lease!.Value + 2 * Unit);
-                Assert.Null(kept.LostReason);
                 Assert.True(token.WaitHandle.WaitOne(Patience), "the loss was not told");
+                ExpectRenewal(kept);
             }
             finally
             {
@@ -57,9 +64,8 @@ namespace Ticketing.Tests
                 var kept = await client.AcquireAsync("logger/kept", Renewed);
                 (await client.AcquireAsync("logger/first", Brief)).Lost.Register(() => gate.Wait(Patience));
                 var token = (await client.AcquireAsync("logger/second", Brief)).Lost;
-                await Task.Delay(Renewed.Lease!.Value + 2 * Unit);
-                Assert.Null(kept.LostReason);
                 Assert.True(token.WaitHandle.WaitOne(Patience / 2), "the second loss was not told");
+                ExpectRenewal(kept);
             }
             finally
             {

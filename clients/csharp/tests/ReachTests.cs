@@ -12,7 +12,7 @@ namespace Ticketing.Tests
     public class ReachTests
     {
         private static readonly AcquireOptions Short =
-            new AcquireOptions { Lease = 15 * TestServer.Unit, AutoExtend = true };
+            new AcquireOptions { Lease = 50 * TestServer.Unit, AutoExtend = true };
 
         [Fact]
         public async Task AForgottenTicketEndsWithItsLease()
@@ -37,10 +37,10 @@ namespace Ticketing.Tests
             await using var client = await TestServer.Shared.ConnectAsync();
             var kept = await client.AcquireAsync("kept", Short);
             var lost = await TakeTokenAsync(client);
-            for (var units = 0; units < 20; units++) // Longer than the leases.
+            for (var round = 0; round < 11; round++) // Longer than the leases.
             {
                 Collect();
-                await Task.Delay(TestServer.Unit);
+                await Task.Delay(kept.Lease / 10);
             }
             Assert.Null(await client.TryAcquireAsync("kept"));
             Assert.Null(await client.TryAcquireAsync("token"));

@@ -100,7 +100,7 @@ namespace Ticketing.Tests
         [Fact]
         public void TheSharedSecretFiles()
         {
-            var cases = File.ReadLines(Path.Combine(CodecTests.Repository(), "spec", "secret-files.txt"))
+            var cases = File.ReadLines(Path.Combine(TestServer.Repository, "spec", "secret-files.txt"))
                 .Where(line => line != "" && line[0] != '#').Select(line => line.Split('\t')).ToArray();
             Assert.InRange(cases.Length, 50, 1000);
             Environment.SetEnvironmentVariable("TICKETING_SECRET_FILE", file);

@@ -13,7 +13,7 @@ namespace Ticketing.Tests
     {
         private const int LineMax = 130;
 
-        private static readonly string Root = Path.Combine(CodecTests.Repository(), "clients", "csharp");
+        private static readonly string Root = Path.Combine(TestServer.Repository, "clients", "csharp");
 
         private static string Readme => File.ReadAllText(Path.Combine(Root, "README.md"));
 

@@ -102,6 +102,8 @@ namespace Ticketing.Tests
 
         private static async Task ExpectNoLeakAsync(int clients)
         {
+            if (!Directory.Exists("/proc/self/task"))
+                throw new SkipException("this system has no /proc");
             await using (var first = await TestServer.Shared.ConnectAsync())
                 await first.PingAsync();
             await TestServer.Shared.ExpectEmptyAsync();

@@ -22,12 +22,10 @@ namespace Ticketing.Tests
         /// loaded machines.</summary>
         internal static readonly TimeSpan Patience = 600 * Unit;
 
-        private static readonly Lazy<TestServer> SharedServer = new Lazy<TestServer>(() =>
-        {
-            var server = new TestServer();
-            AppDomain.CurrentDomain.ProcessExit += (sender, what) => server.Kill();
-            return server;
-        });
+        /// <summary>The root of the clone. The tests run in clients/csharp/build/PROJECT/CONFIGURATION.</summary>
+        internal static readonly string Repository = Path.GetFullPath("../../../../..", AppContext.BaseDirectory);
+
+        private static readonly Lazy<TestServer> SharedServer = new Lazy<TestServer>(() => new TestServer());
 
         private readonly string[] arguments;
         private Process? process;
@@ -49,6 +47,7 @@ namespace Ticketing.Tests
         internal TestServer(params string[] arguments)
         {
             this.arguments = arguments;
+            AppDomain.CurrentDomain.ProcessExit += (sender, what) => Kill();
             Start(arguments.Contains("--listen") ? null : "127.0.0.1:0");
         }
 
@@ -96,7 +95,7 @@ namespace Ticketing.Tests
         /// <summary>Returns the number of tickets and waiters on the server.</summary>
         internal async Task<(int Tickets, int Waiters)> CountsAsync()
         {
-            using var client = new HttpClient();
+            using var client = new HttpClient(new HttpClientHandler { UseProxy = false }) { Timeout = Patience };
             client.DefaultRequestHeaders.ConnectionClose = true;
             using var status = JsonDocument.Parse(await client.GetStringAsync($"http://{ready["http-listen"]}/status"));
             return (status.RootElement.GetProperty("tickets").GetInt32(), status.RootElement.GetProperty("waiters").GetInt32());
@@ -111,12 +110,11 @@ namespace Ticketing.Tests
             try
             {
                 var file = Path.Combine(folder.FullName, "ready");
-                var command = Environment.GetEnvironmentVariable("TICKETING_TEST_SERVER") ?? "python3 -m ticketing_server";
-                var words = command.Split(' ');
-                var start = new ProcessStartInfo(words[0]) { RedirectStandardError = true, RedirectStandardOutput = true };
+                var launcher = Path.Combine(Repository, "clients", "test-server.sh");
+                var start = new ProcessStartInfo(launcher) { RedirectStandardError = true, RedirectStandardOutput = true };
                 var more = listen == null ? Array.Empty<string>() : new[] { "--listen", listen };
                 var own = new[] { "--http-listen", "127.0.0.1:0", "--ready-file", file };
-                foreach (var word in words.Skip(1).Concat(arguments).Concat(more).Concat(own))
+                foreach (var word in arguments.Concat(more).Concat(own))
                     start.ArgumentList.Add(word);
                 process = Process.Start(start)!;
                 var said = process.StandardError.ReadToEndAsync();

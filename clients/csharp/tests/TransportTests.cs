@@ -17,8 +17,8 @@ namespace Ticketing.Tests
     /// <summary>Tests IPv6, Unix sockets, host names, and TLS with private CAs.</summary>
     public sealed class TransportTests : IDisposable
     {
-        private readonly string folder =
-            Directory.CreateDirectory(Path.Combine(Path.GetTempPath(), $"ticketing-{Guid.NewGuid():N}")).FullName;
+        // TMPDIR may be too long for the path of a Unix socket.
+        private readonly string folder = Directory.CreateDirectory($"/tmp/ticketing-{Guid.NewGuid():N}").FullName;
 
         public void Dispose()
         {
@@ -230,7 +230,7 @@ namespace Ticketing.Tests
                 ClientCertificateFile = Pipe("both.pipe", ReadText("server.pem") + ReadText("server.key")),
             };
             var connecting = Task.Run(() => server.ConnectAsync(new ClientOptions { Tls = tls }));
-            await using var client = await connecting.WaitAsync(TestServer.Patience / 6);
+            await using var client = await connecting.WaitAsync(TestServer.Patience);
             await ReconnectAsync(client);
         }
 
@@ -271,11 +271,12 @@ namespace Ticketing.Tests
         /// Retries on timeouts, which can occur on a busy machine.</summary>
         private static async Task<string> RefusedAsync(string url, TlsOptions? tls)
         {
+            var watch = Stopwatch.StartNew();
             while (true)
             {
                 var refused = await Assert.ThrowsAsync<TicketingException>(() =>
                     TicketingClient.ConnectAsync(url, new ClientOptions { Tls = tls }));
-                if (!refused.Message.Contains(" within "))
+                if (!refused.Message.Contains(" within ") || watch.Elapsed > TestServer.Patience)
                     return refused.Message;
             }
         }

@@ -5,7 +5,7 @@ set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 released=$1/clients/csharp
 folder=$(mktemp -d)
-python3 -m ticketing_server --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --ready-file "$folder/ready" 2> "$folder/log" &
+"$root/../test-server.sh" --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --ready-file "$folder/ready" 2> "$folder/log" &
 server=$!
 trap 'kill $server; wait; rm -rf "$folder"' EXIT
 

@@ -16,7 +16,9 @@ printf '#!/bin/sh\nexec "%s" "$@"\n' "$sdk" > "$folder/bin/dotnet"
 chmod +x "$folder/bin/dotnet"
 export PATH="$folder/bin:$PATH" NUGET_PACKAGES="$folder/packages"
 echo '<configuration><packageSources><clear /></packageSources></configuration>' > "$folder/nuget.config"
-tar -C "$root" --exclude=clients/csharp/build -cf - clients/csharp bench/clients/csharp spec | tar -C "$folder/ticketing" -xf -
+tar -C "$root" --exclude=clients/csharp/build -cf - clients/csharp clients/test-server.sh bench/clients/csharp spec |
+    tar -C "$folder/ticketing" -xf -
+ln -s "$root/.nox" "$folder/ticketing/.nox"
 client="$folder/ticketing/clients/csharp"
 
 cd "$folder/ticketing"

@@ -10,7 +10,7 @@ namespace Ticketing.Tests;
 internal sealed class App : ILoggerProvider, ILogger, IAsyncDisposable
 {
     /// <summary>A URL at which no server listens.</summary>
-    internal static readonly string Nowhere = $"ticketing+unix://{Path.GetTempPath()}{Guid.NewGuid():N}";
+    internal static readonly string Nowhere = $"ticketing+unix:///tmp/{Guid.NewGuid():N}";
 
     /// <param name="settings">Entries of the configuration section, as <c>Key=value</c>.</param>
     /// <param name="add">Adds services before Ticketing is added.</param>

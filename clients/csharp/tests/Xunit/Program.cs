@@ -6,6 +6,7 @@ using System.Linq;
 using System.Reflection;
 using System.Threading.Tasks;
 using System.Xml.Linq;
+using Ticketing.Tests;
 
 namespace Xunit
 {
@@ -14,7 +15,9 @@ namespace Xunit
     /// <c>--call CLASS METHOD ARGUMENT</c>.</summary>
     internal static class Program
     {
-        private static async Task<int> Main(string[] arguments)
+        private static TimeSpan TimeLimit => 5 * TestServer.Patience;
+
+        private static int Main(string[] arguments)
         {
             if (arguments.FirstOrDefault() == "--call")
             {
@@ -22,7 +25,7 @@ namespace Xunit
                 Type.GetType($"Ticketing.Tests.{arguments[1]}")!.InvokeMember(arguments[2], call, null, null, arguments[3..]);
                 return 0;
             }
-            int passed = 0, failed = 0;
+            int passed = 0, failed = 0, skipped = 0;
             var report = new XElement("testsuite");
             var parts = arguments.Where(word => word != "--slow").DefaultIfEmpty("").ToArray();
             foreach (var (name, method, data) in Tests().Where(test => parts.Any(test.Name.Contains)))
@@ -30,8 +33,11 @@ namespace Xunit
                 if (method.GetCustomAttribute<FactAttribute>()!.IsSlow != arguments.Contains("--slow"))
                     continue;
                 var watch = Stopwatch.StartNew();
-                var problem = await RunAsync(method, data);
-                var result = problem == null ? "passed" : "FAILED";
+                // A test starts on a thread of its own, because it may block, or fill the thread pool.
+                var running = Task.Factory.StartNew(() => RunAsync(method, data).Result, TaskCreationOptions.LongRunning);
+                var hangs = !running.Wait(TimeLimit);
+                var problem = hangs ? new TimeoutException($"the test has not ended after {TimeLimit}") : running.Result;
+                var result = problem == null ? "passed" : problem is SkipException ? "skipped" : "FAILED";
                 Console.WriteLine($"{result} {name} ({watch.ElapsedMilliseconds} ms)");
                 // The arguments are left out, because XML can't hold every character.
                 var test = new XElement("testcase", new XAttribute("name", name.Split('(')[0]));
@@ -41,14 +47,23 @@ namespace Xunit
                     passed++;
                     continue;
                 }
+                if (problem is SkipException)
+                {
+                    Console.WriteLine(problem.Message);
+                    test.Add(new XElement("skipped"));
+                    skipped++;
+                    continue;
+                }
                 Console.WriteLine(problem);
                 test.Add(new XElement("failure"));
                 failed++;
+                if (hangs)
+                    break; // It would disturb the remaining tests.
             }
             if (Environment.GetEnvironmentVariable("TEST_REPORTS") is string folder)
                 report.Save(Path.Combine(folder, $"csharp-{Environment.ProcessId}.xml"));
-            Console.WriteLine($"{passed} passed, {failed} failed, 0 skipped");
-            return failed == 0 && passed > 0 ? 0 : 1;
+            Console.WriteLine($"{passed} passed, {failed} failed, {skipped} skipped");
+            return failed == 0 && passed + skipped > 0 ? 0 : 1;
         }
 
         private static IEnumerable<(string Name, MethodInfo Method, object[] Data)> Tests()
