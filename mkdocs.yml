@@ -133,14 +133,15 @@ nav:
   - Look up:
       - docs/settings.md
       - docs/ports.md
-      - spec/metrics.md
+      - Metrics: spec/metrics.md
       - docs/logs.md
       - bench/README.md
       - SECURITY.md
       - CHANGELOG.md
       - Protocol:
           - Version 5: spec/PROTOCOL.md
-          - spec/version-3.md
+          - Library rules: spec/library-rules.md
+          - Version 3: spec/version-3.md
           - Stored and peer formats: spec/FORMATS.md
           - The machine-readable spec: spec/README.md
           - Test vectors: spec/vectors/README.md

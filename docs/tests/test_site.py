@@ -95,6 +95,11 @@ def test_a_page_fits_and_is_accessible(
         ("docs/operate/monitoring.html#logs", "docs/logs.html"),
         ("docs/operate/monitoring.html#alerts", "docs/operate/monitoring.html#alerts"),
         ("index.html#which-server", "docs/install.html#the-programs"),
+        ("spec/PROTOCOL.html#req-url-bom", "spec/library-rules.html#req-url-bom"),
+        ("spec/PROTOCOL.html#req-lost-drop", "spec/PROTOCOL.html#req-lost-drop"),
+        ("spec/PROTOCOL.html#812-hand-over", "spec/library-rules.html#hand-over"),
+        ("spec/PROTOCOL.html#appendix-b-metrics-of-a-server", "spec/metrics.html"),
+        ("spec/version-3.html#a1-handshake", "spec/version-3.html#handshake"),
     ],
 )
 def test_an_old_address_leads_to_its_text(site: Path, page: Any, old: str, new: str) -> None:

@@ -66,7 +66,8 @@ def test_every_redirect_leads_from_a_former_heading_to_a_present_one() -> None:
 @pytest.mark.slow
 def test_the_last_release_has_no_address_that_leads_nowhere() -> None:
     old = released.export(released.COMMITS[-1])
-    for path in (old / "README.md", old / "server/README.md", *old.glob("docs/**/*.md")):
+    pages = [*old.glob("docs/**/*.md"), *old.glob("spec/*.md")]
+    for path in (old / "README.md", old / "server/README.md", *pages):
         page = path.relative_to(old).as_posix()
         present, moved = anchors(read(page)), MOVED.get(page, {})
         # The anchor of a page's title may go, because a browser then shows the top anyway.
@@ -117,11 +118,8 @@ def test_plain_markdown_links_to_what_the_site_shows_in_tabs() -> None:
         assert linked == [(readme, slug(title)) for readme in readmes]
 
 
-def test_tabs_show_the_example_and_appendices_are_pages() -> None:
+def test_tabs_show_the_example() -> None:
     texts = Pages({"Ruby": "clients/ruby/README.md"}).texts
     for line in read("clients/ruby/examples/quickstart/main.rb").splitlines():
         assert line in texts["docs/libraries.md"]
     assert "go/README.md#first-lock" not in texts["docs/libraries.md"]
-    assert "A.1 Handshake" in texts["spec/version-3.md"]
-    assert "A.1 Handshake" not in texts["spec/PROTOCOL.md"]
-    assert "](../../spec/metrics.md)" in texts["docs/operate/monitoring.md"]

@@ -1,7 +1,7 @@
 """Turns the repository's Markdown into the site's pages.
 
 A page keeps its path. The site adds what a code host can't show: the clients' sections in tabs,
-the protocol's appendices as pages of their own, and a page for each file that a link leads to.
+and a page for each file that a link leads to.
 """
 
 from __future__ import annotations
@@ -15,11 +15,6 @@ from tools.builds.environments import ROOT
 from tools.site import markdown
 from tools.site.markdown import read, repository_files
 
-PROTOCOL = "spec/PROTOCOL.md"
-APPENDICES = {
-    "Appendix A: version 3": ("spec/version-3.md", "Version 3"),
-    "Appendix B: metrics of a server": ("spec/metrics.md", "Metrics"),
-}
 HIGHLIGHT_MAX_CHARACTERS = 20_000
 _TABS = re.compile(r"^<!-- each client: (.+) -->(?:\n.+)*$", re.MULTILINE)
 
@@ -30,24 +25,9 @@ class Pages:
     def __init__(self, clients: Mapping[str, str]) -> None:
         self.texts: dict[str, str] = {}
         self._clients = clients
-        self._moved: dict[str, tuple[str, str]] = {}
-        sources = {name: read(name) for name in repository_files("*.md")}
-        sources |= self._split_protocol(sources[PROTOCOL])
-        appendices = {name for name, _ in APPENDICES.values()}
-        for name, text in sources.items():
-            source = PROTOCOL if name in appendices else name
-            self.texts[name] = self._with_tabs(name, self._converted(text, source, name))
+        for name in repository_files("*.md"):
+            self.texts[name] = self._with_tabs(name, self._converted(read(name), name, name))
         self.texts["README.md"] = _with_hero(self.texts["README.md"])
-
-    def _split_protocol(self, text: str) -> dict[str, str]:
-        parts = {}
-        for heading, (name, title) in APPENDICES.items():
-            body = markdown.section(text, heading)
-            text = text.replace(f"\n## {heading}\n{body}", "")
-            parts[name] = f"# {title}\n" + re.sub(r"^#(#+ )", r"\1", body, flags=re.MULTILINE)
-            self._moved |= {anchor: (name, anchor) for anchor in markdown.anchors(body)}
-            self._moved[markdown.slug(heading)] = (name, "")
-        return {PROTOCOL: text, **parts}
 
     def _converted(self, text: str, source: str, page: str) -> str:
         """Return text from the file `source` as it must be written on `page`."""
@@ -59,9 +39,7 @@ class Pages:
         if found is None:
             return target
         name, anchor = found
-        if name == PROTOCOL:
-            name, anchor = self._moved.get(anchor, found)
-        elif not name.endswith((".md", ".svg", ".webp")):
+        if not name.endswith((".md", ".svg", ".webp")):
             name, anchor = self._file_page(name), ""
         path = posixpath.relpath(name, posixpath.dirname(page) or ".")
         return f"{path}#{anchor}" if anchor else path

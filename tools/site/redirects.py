@@ -7,9 +7,18 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
+from tools.site.markdown import anchors, read
+
 MOVED: dict[str, dict[str, str]] = tomllib.loads(
     Path(__file__).with_suffix(".toml").read_text("utf-8")
 )
+# A link to PROTOCOL.md finds any rule or frame, whichever page shows it.
+MOVED["spec/PROTOCOL.md"] |= {
+    anchor: f"{page}#{anchor}"
+    for page in ("spec/library-rules.md", "spec/version-3.md")
+    for anchor in sorted(anchors(read(page)))
+    if anchor.startswith("req-") or anchor.endswith("-version-3")
+}
 
 
 def script(page: str, url_of: Callable[[str], str]) -> str:

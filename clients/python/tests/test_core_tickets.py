@@ -9,7 +9,7 @@ from ticketing._core.records import TicketState
 
 
 def expiry(queued_ns: int, waited_ms: int, lease_ms: int) -> int:
-    """Return a ticket's expected expiry time (PROTOCOL.md §8).
+    """Return a ticket's expected expiry time (PROTOCOL.md §6.5).
 
     This is the time the request was queued, plus 99.8 % of the sum of the wait and the lease.
     """

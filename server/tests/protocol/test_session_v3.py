@@ -80,7 +80,7 @@ def test_greeting() -> None:
 
 
 def test_the_answer_is_what_protocol_md_says() -> None:
-    """The client's handshake response matches PROTOCOL.md.
+    """The client's handshake response matches spec/version-3.md.
 
     The expected bytes are computed by hand, independently of the spec's codec.
     """

@@ -1,47 +1,63 @@
-"""Generates PROTOCOL.md from a template.
+"""Generates PROTOCOL.md and the pages beside it from templates.
 
-Each marker in the template is replaced with content from the spec. A marker is a line such as `{{
+Each marker in a template is replaced with content from the spec. A marker is a line such as `{{
 rules FRAME }}`. Markers such as `{{ v3 rules FRAME }}` use the version 3 spec.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
 
 from ticketing_spec import examples
-from ticketing_spec.model import Field, Frame, Machine, Spec, SpecError
+from ticketing_spec.model import Field, Frame, Machine, Requirement, Spec, SpecError
 
 MARKER = re.compile(r"^\{\{ (.+) \}\}$", re.MULTILINE)
+PAGES = ("PROTOCOL.md", "library-rules.md", "version-3.md", "metrics.md")
+_RULE_LINK = re.compile(r"(?<=\]\()#(req-[a-z0-9-]+)")
 
 
-def render(spec: Spec, version3: Spec, template: str, header: str) -> str:
-    """Return the text of PROTOCOL.md.
+def read_templates(directory: Path) -> dict[str, str]:
+    """Return each page's template, by the page's name."""
+    return {name: (directory / f"{name.lower()}.tmpl").read_text("utf-8") for name in PAGES}
 
-    Raise SpecError if a template marker is unknown, or if the page omits any of the spec's rules.
+
+def render(spec: Spec, version3: Spec, templates: Mapping[str, str], header: str) -> dict[str, str]:
+    """Return each page's text, by its name.
+
+    Raise SpecError if a template marker is unknown, or if a rule is not shown exactly once.
     """
-    shown: dict[int, set[str]] = {version3.version: set(), spec.version: set()}
+    pages = {name: _filled(spec, version3, name, text) for name, text in templates.items()}
+    homes = {}
+    for rule in (*spec.requirements, *version3.requirements):
+        shown = [name for name, text in pages.items() for _ in range(text.count(_target(rule)))]
+        if len(shown) != 1:
+            raise SpecError(f"the templates show {rule.id} {len(shown)} times; expected once")
+        homes[rule.id.lower()] = shown[0]
 
+    def linked(name: str) -> str:
+        return _RULE_LINK.sub(
+            lambda link: link[0] if homes[link[1]] == name else homes[link[1]] + link[0],
+            pages[name],
+        )
+
+    return {name: f"<!-- {header} -->\n\n{linked(name)}" for name in pages}
+
+
+def _filled(spec: Spec, version3: Spec, name: str, template: str) -> str:
     def replace(match: re.Match[str]) -> str:
         words = match.group(1).split()
         source = spec
         if words[0] == "v3":
             source, words = version3, words[1:]
-        if words[0] == "rules":
-            shown[source.version].update(words[1:])
         try:
             make = MARKERS[words[0]]
             return "\n".join(make(source, *words[1:]))
         except (KeyError, StopIteration, TypeError) as error:
-            raise SpecError(f"protocol.md.tmpl: {match.group(0)} leads nowhere: {error}") from error
+            raise SpecError(f"{name.lower()}.tmpl: {match[0]} leads nowhere: {error}") from error
 
-    body = MARKER.sub(replace, template)
-    for source in (spec, version3):
-        missing = {r.area for r in source.requirements} - shown[source.version]
-        if missing:
-            names = ", ".join(sorted(missing))
-            raise SpecError(f"protocol.md.tmpl: no marker shows the rules of {names}")
-    return f"<!-- {header} -->\n\n{body}"
+    return MARKER.sub(replace, template)
 
 
 def table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> list[str]:
@@ -60,9 +76,10 @@ def frame_overview(spec: Spec, direction: str) -> list[str]:
         length = str(low) if low == high else f"{low} to {high}"
         ops = " ".join(f"`{spec.frame('server', r).op_char}`" for r in frame.replies)
         row = [f"`{frame.op_char}` 0x{frame.op:02X}", f"[{frame.name}](#{anchor(spec, frame)})"]
-        rows.append([*row, length, *([ops] if direction == "client" else []), frame.about])
-    head = ["op", "frame", "body bytes", *(["replies"] if direction == "client" else []), "about"]
-    return table(head, rows)
+        body = ", ".join(f"`{f.name}` ({'tail' if f.is_tail else _type(f)})" for f in frame.fields)
+        rows.append([*row, body, length, *([ops] if direction == "client" else []), frame.about])
+    replies = ["replies"] if direction == "client" else []
+    return table(["op", "frame", "body", "body bytes", *replies, "about"], rows)
 
 
 def anchor(spec: Spec, frame: Frame) -> str:
@@ -224,16 +241,49 @@ def malformed(spec: Spec, *sides: str) -> list[str]:
     return table(["case", "what is wrong", "layer", "answer"], rows)
 
 
-def rules(spec: Spec, *areas: str) -> list[str]:
-    rows = [
-        [f'<a id="{r.id.lower()}"></a>{r.id}', r.side, r.level, r.text]
-        for area in areas
-        for r in spec.requirements
-        if r.area == area
-    ]
-    if not rows:
+def _in_areas(spec: Spec, areas: tuple[str, ...]) -> list[Requirement]:
+    found = [r for area in areas for r in spec.requirements if r.area == area]
+    if not found:
         raise KeyError(f"no requirement is in {', '.join(areas)}")
-    return table(["id", "who", "level", "rule"], rows)
+    return found
+
+
+def _target(rule: Requirement) -> str:
+    return f'<a id="{rule.id.lower()}"></a>{rule.id}'
+
+
+def _is_core(spec: Spec, rule: Requirement) -> bool:
+    return any(mark.id == rule.id for mark in spec.core)
+
+
+def rules(spec: Spec, *areas: str) -> list[str]:
+    """Return links to the areas' core rules, and a table of their other rules."""
+    listed = _in_areas(spec, areas)
+    links = ", ".join(f"[{r.id}](#{r.id.lower()})" for r in listed if _is_core(spec, r))
+    rows = [[_target(r), r.side, r.level, r.text] for r in listed if not _is_core(spec, r)]
+    lines = table(["id", "who", "level", "rule"], rows)
+    return [f"Core rules: {links}.", "", *lines] if links else lines
+
+
+def core(spec: Spec, *areas: str) -> list[str]:
+    """Return a table of the areas' core rules."""
+    marks = {mark.id: mark for mark in spec.core}
+    rows = []
+    for rule in _in_areas(spec, areas):
+        if mark := marks.get(rule.id):
+            text = rule.text
+            if mark.only_with:
+                feature = f"[`{mark.only_with}`](../conformance/ADAPTER.md#features)"
+                text += f" *Only for a client with the feature {feature}.*"
+            if mark.by_reading:
+                text += " *No test can observe this, so check it by reading your code.*"
+            rows.append([_target(rule), text])
+    return table(["id", "core rule"], rows)
+
+
+def _index_link(spec: Spec, rule: Requirement) -> str:
+    link = f"[{rule.id.split('-')[2]}](#{rule.id.lower()})"
+    return f"**{link}**" if _is_core(spec, rule) else link
 
 
 def index(spec: Spec) -> list[str]:
@@ -242,7 +292,7 @@ def index(spec: Spec) -> list[str]:
     rows = []
     for area in areas:
         listed = [r for r in spec.requirements if r.area == area]
-        links = " · ".join(f"[{r.id.split('-')[2]}](#{r.id.lower()})" for r in listed)
+        links = " · ".join(_index_link(spec, r) for r in listed)
         rows.append([f"REQ-{area}-…", len(listed), links])
     total = len(spec.requirements)
     musts = sum(r.level == "MUST" for r in spec.requirements)
@@ -266,6 +316,7 @@ MARKERS: dict[str, Callable[..., list[str]]] = {
     "machine": machine,
     "malformed": malformed,
     "rules": rules,
+    "core": core,
     "index": index,
     "metrics": metrics,
     "example": examples.example,
