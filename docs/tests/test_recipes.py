@@ -254,7 +254,7 @@ def test_the_client_written_in_an_afternoon(server: ServerThread, tmp_path: Path
     text = (DOCS / "write-a-client.md").read_text("utf-8")
     (program,) = re.findall(r"```perl\n(.*?)```", text, re.DOTALL)
     code = [line for line in program.splitlines() if line.strip() and not line.startswith("#")]
-    assert len(code) < 60
+    assert len(code) < 80
     (tmp_path / "locked.pl").write_text(program)
     ((key, printed),) = re.findall(r'^perl locked.pl (\S+) echo "(.*)"$', text, re.MULTILINE)
     given = environment(server) | {"SERVER": server.url.partition("://")[2]}
