@@ -11,6 +11,10 @@ for line in sys.stdin:
     answer = "ok"
     if verb == "florble":
         answer = "ok" if mode == "probe" else "unsupported"
+    elif verb == "hello" and mode == "nothing":
+        answer = "ok protocol=1 language=fake client=1 runtime=1 features=sync,detach,background"
+    elif mode == "nothing":
+        answer = "unsupported"
     elif verb == "hello":
         digest = "0" * 16 if mode == "digest" else os.environ["DIGEST"]
         features = "sync,fork" if mode == "features" else "sync"

@@ -26,7 +26,6 @@ class Folder:
         self.path = path
         (path / "cases" / "behaviour").mkdir(parents=True)
         (path / "expectations").mkdir()
-        (path / "pyproject.toml").write_text("")
         (path / "adapters.toml").write_text("")
         self.language("fake")
 

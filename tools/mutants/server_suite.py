@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ticketing_conformance import server_suite
-from ticketing_conformance.server_suite.raw import NO_VERDICT
+from ticketing_conformance.results import NO_VERDICT
 
 from tools.mutants.mutate import Mutant
 

@@ -13,8 +13,7 @@ import pytest
 from ticketing_conformance.__main__ import parse_arguments
 from ticketing_conformance.adapters.languages import CLONE_DIR, load_languages
 from ticketing_conformance.requirements import spec_requirements
-from ticketing_conformance.results import Result
-from ticketing_conformance.server_suite.raw import NO_VERDICT
+from ticketing_conformance.results import NO_VERDICT, Result
 from ticketing_conformance.suites.catalogue import all_tests
 
 from server.sim.ticketing_sim.seeding import STALE_EXIT, Stale, module_file

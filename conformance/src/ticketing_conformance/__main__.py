@@ -6,12 +6,10 @@ import argparse
 import json
 import os
 import shlex
-import shutil
 import subprocess
 import sys
 import tempfile
 from dataclasses import dataclass, field
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -22,14 +20,14 @@ from ticketing_conformance.adapters.languages import (
     HARNESS_DIR,
     BadEntry,
     Language,
-    load_languages,
 )
 from ticketing_conformance.adapters.process import AdapterBroken, Hello
 from ticketing_conformance.cluster.machine import lacks
-from ticketing_conformance.cluster.nodes import KINDS
+from ticketing_conformance.core_verdict import judge_core
 from ticketing_conformance.expectations import BadExpectation, load_expectations, stale
 from ticketing_conformance.mixed import CLUSTER_SUITE
-from ticketing_conformance.plugin import DAEMON, EXPECTATIONS_DIR, matches_case
+from ticketing_conformance.options import missing_files, parse_arguments
+from ticketing_conformance.plugin import DAEMON, EXPECTATIONS_DIR, expectations_dir, matches_case
 from ticketing_conformance.report.files import write_report
 from ticketing_conformance.report.summary import Report, digests_of, identity_faults
 from ticketing_conformance.requirements import (
@@ -40,7 +38,8 @@ from ticketing_conformance.requirements import (
 )
 from ticketing_conformance.results import SERVER_SUITE, Result
 from ticketing_conformance.script.cases import ScriptError, load_cases
-from ticketing_conformance.share import WHOLE, share_of
+from ticketing_conformance.share import WHOLE
+from ticketing_conformance.streams import the_spec
 from ticketing_conformance.suites.catalogue import CASES_DIR, all_tests, suite_paths
 from ticketing_conformance.suites.golden import stale_transcripts
 from ticketing_conformance.suites.identity import SUITE as IDENTITY
@@ -49,7 +48,6 @@ from ticketing_conformance.suites.wireshark import WiresharkMissing, captured_of
 
 SERVER_SUITE_DIR = Path(__file__).parent / "server_suite"
 RELEASED_SUITE = "released"
-REPORT_DIR = HARNESS_DIR / "report"
 # Test cases spend most of their time waiting, so use more workers than cores.
 WORKERS_PER_CORE = 6
 WORKERS_MAX = 16
@@ -67,111 +65,13 @@ class Found:
     broken: dict[str, str] = field(default_factory=dict)
 
 
-def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
-    """Parse the harness's own options.
-
-    Return the parsed options and the remaining arguments, which are passed on to pytest.
-    """
-    suites = [*suite_paths(), SERVER_SUITE]
-    parser = argparse.ArgumentParser(
-        prog="python -m ticketing_conformance",
-        description="Drive every client against the reference server. Other options go to pytest.",
-    )
-    parser.add_argument(
-        "--only", action="append", default=[], metavar="LANGUAGE", help="test only this client"
-    )
-    parser.add_argument(
-        "--suite", action="append", default=[], metavar="SUITE", help=f"one of {', '.join(suites)}"
-    )
-    parser.add_argument(
-        "--case",
-        action="append",
-        default=[],
-        metavar="ID",
-        help="run this case: its id, with or without [parameters], or a pattern with *",
-    )
-    parser.add_argument("--require-all", action="store_true", help="fail if a toolchain is missing")
-    parser.add_argument("--no-build", action="store_true", help="use the adapters as they are")
-    parser.add_argument(
-        "--server",
-        metavar="HOST:PORT",
-        help="run only the server suite, against this server",
-    )
-    parser.add_argument(
-        "--daemon",
-        default="",
-        metavar="PROGRAM",
-        help="start this ticketingd instead of the reference server",
-    )
-    parser.add_argument(
-        "--leader",
-        choices=KINDS,
-        help="with --daemon: mix both servers in each cluster, and make this kind lead",
-    )
-    parser.add_argument(
-        "--with-server",
-        action="store_true",
-        help="leave out the cases that start no real server",
-    )
-    parser.add_argument(
-        "--report",
-        type=Path,
-        default=REPORT_DIR,
-        metavar="FOLDER",
-        help="the folder for the report",
-    )
-    parser.add_argument(
-        "--mutants",
-        action="store_true",
-        help="check that the tests catch deliberate bugs",
-    )
-    parser.add_argument("--soak", action="store_true", help="run the long versions of the cases")
-    parser.add_argument(
-        "--share",
-        type=share_of,
-        default=WHOLE,
-        metavar="K/N",
-        help="split the cases, or the bugs of --mutants, into N parts, and run only part K",
-    )
-    parser.add_argument(
-        "--write-golden", action="store_true", help="only update the golden transcripts"
-    )
-    parser.add_argument(
-        "--mutant", action="append", default=[], metavar="ID", help="check only this deliberate bug"
-    )
-    options, rest = parser.parse_known_args(arguments)
-    if options.server and not options.suite:
-        options.suite = [SERVER_SUITE]
-    for suite in options.suite:
-        if suite not in suites:
-            parser.error(f"--suite must be one of {', '.join(suites)} (got {suite})")
-    if options.server and options.suite != [SERVER_SUITE]:
-        parser.error(
-            "--server works only with the server suite; other suites start their own servers"
-        )
-    if options.leader and not options.daemon:
-        parser.error("--leader needs --daemon, the ticketingd to mix with the reference server")
-    if options.leader and find_spec("grpc") is None:
-        parser.error("--leader needs gRPC to move the lead; install ticketing-server[admin]")
-    if options.daemon:
-        if options.server or options.mutants or options.mutant:
-            parser.error("--daemon can't be combined with --server or --mutants")
-        if (program := shutil.which(options.daemon)) is None:
-            parser.error(f"--daemon must be a program (got {options.daemon})")
-        options.daemon = os.path.abspath(program)
-    for name in options.only:
-        if name not in load_languages():
-            parser.error(f"--only must be one of {', '.join(load_languages())} (got {name})")
-    return options, rest
-
-
-def find_clients(only: list[str], *, build: bool = True) -> Found:
+def find_clients(languages: dict[str, Language], only: list[str], *, build: bool = True) -> Found:
     """Determine which clients can be tested.
 
     Check the toolchains, build the adapters, and start each adapter once.
     """
     found = Found()
-    for name, language in load_languages().items():
+    for name, language in languages.items():
         if only and name not in only:
             continue
         if reason := language.missing_toolchain():
@@ -274,11 +174,14 @@ def chosen_suites(options: argparse.Namespace) -> list[str]:
 def pytest_arguments(options: argparse.Namespace, rest: list[str], state: Path) -> list[str]:
     """Return the command-line arguments for pytest."""
     chosen = chosen_suites(options) or default_suites()
+    config = HARNESS_DIR / "pyproject.toml"
+    if not config.exists():
+        config = CLONE_DIR / "conformance" / "pyproject.toml"
     paths = [str(path) for suite in chosen for path in suite_paths().get(suite, [])]
     arguments = [
         f"--rootdir={HARNESS_DIR}",
         "--config-file",
-        str(HARNESS_DIR / "pyproject.toml"),
+        str(config),
         "-p",
         "ticketing_conformance.plugin",
         "-p",
@@ -296,7 +199,7 @@ def pytest_arguments(options: argparse.Namespace, rest: list[str], state: Path) 
         # A slow case comes once for each client in a row, so idle workers must take over tests.
         arguments.append("--dist=worksteal")
         arguments.append(f"-n{CLUSTER_WORKERS if chosen == [CLUSTER_SUITE] else workers}")
-    if SERVER_SUITE in chosen:
+    if SERVER_SUITE in chosen and not options.core:
         paths.append(str(SERVER_SUITE_DIR))
         if options.server:
             arguments.append(f"--server={options.server}")
@@ -305,19 +208,21 @@ def pytest_arguments(options: argparse.Namespace, rest: list[str], state: Path) 
     return [*arguments, *rest, *paths]
 
 
-def expectation_faults(languages: list[Language], suites: list[str]) -> list[str]:
+def expectation_faults(
+    options: argparse.Namespace, languages: list[Language], suites: list[str]
+) -> list[str]:
     """Return an error for each outdated entry in the clients' expectations files.
 
     Also report any expectations file that belongs to no known client. If `suites` isn't empty,
     check only the entries for those suites.
     """
     faults: list[str] = []
-    known = load_languages()
-    for path in sorted(EXPECTATIONS_DIR.glob("*.txt")):
-        if path.stem not in known and path.stem not in (SERVER_SUITE, DAEMON):
+    folder = expectations_dir(options.adapters)
+    for path in sorted(folder.glob("*.txt")):
+        if path.stem not in options.languages and path.stem not in (SERVER_SUITE, DAEMON):
             faults.append(f"{path.name}: adapters.toml has no client {path.stem}")
     for language in languages:
-        entries = load_expectations(EXPECTATIONS_DIR, language.name)
+        entries = load_expectations(folder, language.name)
         if suites:
             entries = [e for e in entries if e.pattern.partition("/")[0] in suites]
         catalogue = [(test.full_id, test.missing) for test in all_tests([language], suites)]
@@ -342,17 +247,29 @@ def stale_daemon_lines(results: list[Result]) -> list[str]:
     return stale(entries, [(result.id, ()) for result in results])
 
 
-def unknown_cases(languages: list[Language], patterns: list[str], suites: list[str]) -> list[str]:
+def unknown_cases(
+    options: argparse.Namespace, languages: list[Language], suites: list[str]
+) -> list[str]:
     """Return the --case patterns that match no test."""
-    if not patterns:
+    if not options.case:
         return []
-    ids = [test.id for test in all_tests(languages, suites)]
+    ids = [test.id for test in all_tests(languages, suites, core=options.core)]
     return [
         pattern
-        for pattern in patterns
+        for pattern in options.case
         if not pattern.startswith(f"{SERVER_SUITE}/")
         and not any(matches_case(pattern, test_id) for test_id in ids)
     ]
+
+
+def add_core_verdict(report: Report, languages: list[Language]) -> None:
+    """Judge the core rules, and limit the report's requirements to them."""
+    rules = the_spec().core
+    report.core = judge_core(rules, languages, all_tests(languages, core=True), report.results)
+    report.faults += report.core.faults
+    ids = {rule.id for rule in rules}
+    report.requirements = [known for known in report.requirements if known.id in ids]
+    report.elsewhere = {rule.id: "check by reading" for rule in rules if rule.by_reading}
 
 
 def main(arguments: list[str]) -> int:
@@ -360,21 +277,33 @@ def main(arguments: list[str]) -> int:
 
     The exit code is 0 only if nothing failed and at least one test passed.
     """
+    if reason := missing_files():
+        print(reason, file=sys.stderr)
+        return USAGE_EXIT
     options, rest = parse_arguments(arguments)
     if options.mutants or options.mutant:
         return prove_mutants(options)
     if options.write_golden:
         return write_golden()
     suites = chosen_suites(options)
+    if options.core and SERVER_SUITE in suites:
+        print("--core tests clients, so it can't run the server suite", file=sys.stderr)
+        return USAGE_EXIT
     try:
-        outdated = stale_golden() if not suites or IDENTITY in suites else {}
+        has_identity = not options.core and (not suites or IDENTITY in suites)
+        outdated = stale_golden() if has_identity else {}
         faults = [f"{path.name} is stale: update it with --write-golden" for path in outdated]
-        has_clients = suites != [SERVER_SUITE]
-        found = find_clients(options.only, build=not options.no_build) if has_clients else Found()
-        faults += expectation_faults(found.languages, suites)
+        clients = {} if suites == [SERVER_SUITE] else options.languages
+        found = find_clients(clients, options.only, build=not options.no_build)
+        if not options.core:
+            faults += expectation_faults(options, found.languages, suites)
         faults += [f"{name}: {reason}" for name, reason in found.broken.items()]
-        if unknown := unknown_cases(found.languages, options.case, suites):
-            print(*faults, f"no case is called {', '.join(unknown)}", sep="\n", file=sys.stderr)
+        if options.adapters and clients and not found.languages:
+            print(*faults, "no adapter started, so nothing was tested", sep="\n", file=sys.stderr)
+            return 1
+        if unknown := unknown_cases(options, found.languages, suites):
+            kind = "core case" if options.core else "case"
+            print(*faults, f"no {kind} is called {', '.join(unknown)}", sep="\n", file=sys.stderr)
             return USAGE_EXIT
         load_elsewhere()
     except (BadEntry, ScriptError, BadExpectation, BadRequirementLine) as error:
@@ -382,15 +311,18 @@ def main(arguments: list[str]) -> int:
         return USAGE_EXIT
     lacking = lacks() if CLUSTER_SUITE in suites else {}
     found.missing |= {name: f"this machine: {reason}" for name, reason in lacking.items()}
-    if options.require_all:
+    require_all = options.require_all or options.core
+    if require_all:
         faults += [f"missing toolchain: {reason}" for reason in found.missing.values()]
     with tempfile.TemporaryDirectory(prefix="ticketing-conformance-") as folder:
         state, results_path = Path(folder) / "state.json", Path(folder) / "results.json"
-        parser, kaitai = find_kaitai(Path(folder), faults)
+        parser, kaitai = ("", "") if options.core else find_kaitai(Path(folder), faults)
         state.write_text(
             json.dumps(
                 {
                     "languages": [language.name for language in found.languages],
+                    "adapters": options.adapters,
+                    "core": options.core,
                     "cases": options.case,
                     "with_server": options.with_server,
                     "share": options.share,
@@ -409,7 +341,7 @@ def main(arguments: list[str]) -> int:
         wireshark = ask_wireshark(results, Path(folder), faults)
     faults += told.get("wrong", [])
     faults += identity_faults(digests_of(results))
-    is_complete = not rest and not options.case and options.share == WHOLE
+    is_complete = not (rest or options.case or options.core) and options.share == WHOLE
     if is_complete and not options.server:
         faults += stale_server_lines(results)
     if is_complete and options.daemon:
@@ -424,13 +356,15 @@ def main(arguments: list[str]) -> int:
     report = Report(
         results=results,
         faults=faults,
-        missing={} if options.require_all else found.missing,
+        missing={} if require_all else found.missing,
         hellos=found.hellos,
         kaitai=kaitai,
         wireshark=wireshark,
     )
+    if options.core:
+        add_core_verdict(report, found.languages)
     write_report(report, options.report)
-    print(report.console(), flush=True)
+    print(report.console(options.report), flush=True)
     return 0 if report.green else 1
 
 

@@ -12,12 +12,18 @@ from typing import Any
 
 import pytest
 
-from ticketing_conformance.adapters.languages import HARNESS_DIR, AdapterPool, load_languages
+from ticketing_conformance.adapters.languages import (
+    CLONE_DIR,
+    HARNESS_DIR,
+    AdapterPool,
+    chosen_languages,
+)
 from ticketing_conformance.expectations import Entry, Judged, judge, load_expectations
 from ticketing_conformance.peers.server_pool import ServerPool
-from ticketing_conformance.results import SERVER_SUITE, Result
-from ticketing_conformance.server_suite.raw import NO_VERDICT
+from ticketing_conformance.requirements import with_text
+from ticketing_conformance.results import HARNESS_COMMAND, NO_VERDICT, SERVER_SUITE, Result
 from ticketing_conformance.share import Share, names_in
+from ticketing_conformance.streams import the_spec
 from ticketing_conformance.suites.catalogue import Test, file_tests
 from ticketing_conformance.suites.kaitai import KaitaiParser
 from ticketing_conformance.suites.resources import Tools
@@ -35,7 +41,10 @@ class State:
     def __init__(self, config: pytest.Config) -> None:
         path = Path(config.getoption("--ticketing-state"))
         told: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
-        everything = load_languages()
+        self.core: bool = told["core"]
+        self.harness = _harness_command(told["adapters"], core=self.core)
+        self._expectations = expectations_dir(told["adapters"])
+        everything = chosen_languages(told["adapters"])
         self.languages = [everything[name] for name in told["languages"]]
         self.patterns: list[str] = told["cases"]
         self.with_server: bool = told["with_server"]
@@ -57,7 +66,7 @@ class State:
         The expectations file is read once and then cached.
         """
         if client not in self._entries:
-            self._entries[client] = load_expectations(EXPECTATIONS_DIR, client)
+            self._entries[client] = load_expectations(self._expectations, client)
         return self._entries[client]
 
     def exclusion(self, test_id: str) -> str:
@@ -67,6 +76,26 @@ class State:
     def wants(self, test_id: str) -> bool:
         """Return whether the test matches `--case`."""
         return not self.patterns or any(matches_case(p, test_id) for p in self.patterns)
+
+
+def expectations_dir(adapters: str) -> Path:
+    """Return the folder of the clients' expectations, which is beside their adapters.toml."""
+    return Path(adapters).with_name("expectations") if adapters else EXPECTATIONS_DIR
+
+
+def _harness_command(adapters: str, *, core: bool) -> str:
+    command = HARNESS_COMMAND
+    if adapters:  # The author of this client has not activated the clone's environment.
+        nox = str(CLONE_DIR / "nox")
+        command = shlex.join([nox, "-s", "conformance", "--", "--adapters", adapters])
+    return f"{command} --core" if core else command
+
+
+def _explanation(result: Result) -> str:
+    """Return what failed, why it matters, and how to run the test again."""
+    lines = [f"{result.id} with {result.column}: {result.reason}", "", f"about: {result.about}"]
+    lines += [with_text(name) for name in result.requirements]
+    return "\n".join([*lines, f"again: {result.again}"])
 
 
 def matches_case(pattern: str, test_id: str) -> bool:
@@ -111,18 +140,23 @@ class TestItem(pytest.Item):
         result.id, result.suite, result.column = test.id, test.suite, test.column
         result.about, result.requirements = test.about, list(test.requirements)
         result.server_options = self._state.server_options
-        entries = self._state.entries(test.client)
+        result.harness = self._state.harness
         # If this machine can't run the test, the skip doesn't have to be listed in the expectations
         # file. `__main__` reports why the test was skipped.
         judged = Judged(result.outcome, result.reason)
-        if not lacking and not exclusion:
+        if self._state.core:
+            # No expectation excuses a failure, and the verdict on the rules judges the skips.
+            core_ids = {rule.id for rule in the_spec().core}
+            result.requirements = [name for name in test.requirements if name in core_ids]
+            if result.outcome == "broken":
+                judged = Judged("failed", result.reason)
+        elif not lacking and not exclusion:
+            entries = self._state.entries(test.client)
             judged = judge(result.outcome, result.reason, test.full_id, entries, missing)
         result.outcome, result.reason = judged.outcome, judged.reason
         self.user_properties.append((PROPERTY, result.to_json()))
         if judged.outcome == "failed":
-            raise CaseFailed(
-                f"{test.id} with {test.column}: {judged.reason}\n\nagain: {result.again}"
-            )
+            raise CaseFailed(_explanation(result))
         if judged.outcome == "skipped":
             pytest.skip(judged.reason)
 
@@ -147,7 +181,7 @@ class TestFile(pytest.File):
     def collect(self) -> Iterator[pytest.Item]:
         """Yield the tests in the file that `--case` and `--with-server` select."""
         state = self.config.stash[_STATE]
-        for test in file_tests(self.path, state.languages):
+        for test in file_tests(self.path, state.languages, core=state.core):
             if state.wants(test.id) and (test.starts_server or not state.with_server):
                 name = f"{test.id.partition('/')[2]}:{test.column}"
                 yield TestItem.from_parent(self, name=name, test=test, state=state)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from ticketing_spec import load_spec
@@ -43,6 +44,16 @@ def spec_requirements() -> list[Requirement]:
         for spec in (the_spec(), load_spec("version3"))
         for entry in spec.raw["requirement"]
     ]
+
+
+def with_text(requirement_id: str) -> str:
+    """Return a requirement's id, followed by what it demands."""
+    return f"{requirement_id}: {_texts()[requirement_id]}"
+
+
+@cache
+def _texts() -> dict[str, str]:
+    return {requirement.id: requirement.text for requirement in spec_requirements()}
 
 
 def parse_elsewhere(text: str, name: str) -> dict[str, str]:

@@ -11,6 +11,9 @@ from ticketing_conformance.mixed import SUITES as TOGETHER
 from ticketing_conformance.script.context import Capture
 
 SERVER_SUITE = "server"
+NO_VERDICT = "no verdict"
+"""The message prefix for test failures that aren't necessarily the server's fault."""
+HARNESS_COMMAND = "python -m ticketing_conformance"
 
 # Streams longer than this are truncated to keep the report small.
 CAPTURE_BYTES_MAX = 20_000
@@ -55,11 +58,13 @@ class Result:
     """
     server_options: str = ""
     """The harness's options that chose the servers, quoted for a shell."""
+    harness: str = HARNESS_COMMAND
+    """The command that starts the harness for this client, quoted for a shell."""
 
     @property
     def again(self) -> str:
         """The command that reruns this test."""
-        harness = f"python -m ticketing_conformance {self.server_options}".rstrip()
+        harness = f"{self.harness} {self.server_options}".rstrip()
         if self.suite == SERVER_SUITE:
             test = self.id.rpartition(".")[2]
             return f"{harness} --suite server -k {test}"

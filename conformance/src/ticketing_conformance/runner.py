@@ -30,6 +30,7 @@ from ticketing_conformance.script.context import (
     Context,
     RunBroken,
     StepFailed,
+    Unsupported,
 )
 from ticketing_conformance.script.expressions import (
     COMPARISONS,
@@ -82,6 +83,7 @@ class Outcome:
     """The result of a test case. `failure` is empty if the case passed."""
 
     failure: str = ""
+    skip_reason: str = ""
     is_broken: bool = False
     """Whether the test case could not be completed because a program crashed or hung."""
     ran_out_of_connect_time: bool = False
@@ -94,7 +96,9 @@ class Outcome:
 
     @property
     def verdict(self) -> str:
-        """The outcome of the case: `passed`, `failed` or `broken` (a crash or hang)."""
+        """The outcome of the case: `passed`, `skipped`, `failed` or `broken` (a crash or hang)."""
+        if self.skip_reason and not self.failure:
+            return "skipped"
         return verdict(self.failure, is_broken=self.is_broken)
 
 
@@ -166,6 +170,8 @@ class Run:
         try:
             self._steps(self._case.steps)
             self._finish()
+        except Unsupported as error:
+            self.outcome.skip_reason = str(error)
         except FAILURES as error:
             self._fail(f"{self._case.path.name}:{error}", error)
             self.outcome.ran_out_of_connect_time |= any(
@@ -234,6 +240,8 @@ class Run:
         answer = self._answer(step, fill(step.adapter, variables), words, values)
         ended = time.monotonic_ns()
         self._say(step, answer)
+        if answer.status == "unsupported" and self._case.is_core_form:
+            raise Unsupported(f"the adapter doesn't support `{step.text.partition(' ->')[0]}`")
         self._remember(values, answer)
         begun = self._started.get(name, started) if step.verb == "await" else started
         times = {
@@ -416,7 +424,8 @@ class Run:
                 continue
             # A closed client can still log until its threads end, which the leak check waits for.
             # The second reset keeps those warnings out of the next case.
-            for verb in ("reset", "leak_check", "reset"):
+            verbs = ("reset",) if self._case.is_core_form else ("reset", "leak_check", "reset")
+            for verb in verbs:
                 answer = adapter.ask(verb)
                 left = {key: value for key, value in answer.fields.items() if value != 0}
                 if answer.status != "ok" or left:
@@ -425,7 +434,7 @@ class Run:
             check_captures(self._context.captures())
 
     def _clean_up(self) -> None:
-        if self.outcome.failure:
+        if self.outcome.failure or self.outcome.skip_reason:
             self.outcome.adapter_log += self._clusters.log_lines()
             for name, adapter in self._used.items():
                 self.outcome.adapter_log += [f"@{name} {line}" for line in adapter.log]

@@ -21,8 +21,7 @@ from ticketing_conformance.streams import the_spec
 from ticketing_conformance.time_scale import TIME_SCALE
 
 # The harness runs from a repository checkout, so by default its data files are next to its source
-# code. Clients in other repositories and the harness's own tests set TICKETING_CONFORMANCE_DIR to
-# use another directory.
+# code. TICKETING_CONFORMANCE_DIR names another directory, which has its own cases.
 CLONE_DIR = Path(__file__).resolve().parents[4]
 HARNESS_DIR = Path(
     os.environ.get("TICKETING_CONFORMANCE_DIR") or CLONE_DIR / "conformance"
@@ -58,6 +57,13 @@ class Language:
     """The path to the client's quickstart page."""
     demo_build: tuple[tuple[str, ...], ...] = ()
     """The commands, if any, that the demo runs instead of `build`."""
+    own_folder: Path | None = None
+    """The folder of the file that `--adapters` names, if the entry is from that file."""
+
+    @property
+    def directory(self) -> Path:
+        """The directory in which the entry's commands run."""
+        return self.own_folder or ROOT_DIR
 
     @property
     def apis(self) -> list[str]:
@@ -74,10 +80,12 @@ class Language:
 
     def missing_toolchain(self) -> str:
         """Return an error message with installation hints, or "" if the toolchain works."""
+        if not self.probe:
+            return ""
         try:
             done = subprocess.run(
-                expand(self.probe),
-                cwd=ROOT_DIR,
+                expand(self.probe, self.directory),
+                cwd=self.directory,
                 capture_output=True,
                 timeout=PROBE_SECONDS,
                 check=False,
@@ -112,8 +120,8 @@ class Language:
     def _run(self, command: tuple[str, ...], seconds: float) -> tuple[int, bytes]:
         """Run a command with a timeout, and return its exit code and output."""
         with subprocess.Popen(
-            expand(command),
-            cwd=ROOT_DIR,
+            expand(command, self.directory),
+            cwd=self.directory,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             env={**clean_environment(), **self.environment},
@@ -134,17 +142,20 @@ class Language:
         """
         try:
             adapter = Adapter(
-                expand(self.command), ROOT_DIR, {**self.environment, **(environment or {})}
+                expand(self.command, self.directory),
+                self.directory,
+                {**self.environment, **(environment or {})},
             )
         except OSError as error:
             raise AdapterBroken(f"{' '.join(self.command)}: {error}") from None
         hello = adapter.hello()
         digest = os.environ.get("TICKETING_CONFORMANCE_DIGEST") or the_spec().digest
-        if hello.digest != digest:
+        # A client from elsewhere has no digest unless it uses the generated constants.
+        if hello.digest != digest and (hello.digest or not self.own_folder):
             adapter.kill()
             raise AdapterBroken(
-                f"the {self.name} client was built from spec {hello.digest}, the harness has"
-                f" {digest}: generate the constants and build again"
+                f"the {self.name} client was built from spec {hello.digest or '(no digest)'},"
+                f" the harness has {digest}: generate the constants and build again"
             )
         if hello.features != self.features:
             adapter.kill()
@@ -169,16 +180,15 @@ def _end_build(build: subprocess.Popen[bytes]) -> None:
         os.killpg(build.pid, signal.SIGKILL)
 
 
-def expand(command: tuple[str, ...]) -> list[str]:
+def expand(command: tuple[str, ...], directory: Path = ROOT_DIR) -> list[str]:
     """Resolve the program name in an adapters.toml command, and return the new command.
 
     The program name is replaced with its full path, and `{python}` with the path of the current
     Python interpreter.
     """
     words = [_with_interpreter(word) for word in command]
-    # Resolve relative paths against the repository root, not the current directory.
     if "/" in words[0] and not words[0].startswith("/"):
-        words[0] = str(ROOT_DIR / words[0])
+        words[0] = str(directory / words[0])
     return [shutil.which(words[0]) or words[0], *words[1:]]
 
 
@@ -193,19 +203,29 @@ def _words(name: str, entry: Mapping[str, Any], field: str) -> tuple[str, ...]:
     return tuple(value)
 
 
+def _variables(name: str, table: object) -> dict[str, str]:
+    if not isinstance(table, dict) or not all(isinstance(value, str) for value in table.values()):
+        raise BadEntry(f"{name}.environment must be a table of strings")
+    return {variable: _with_interpreter(value) for variable, value in table.items()}
+
+
 def _commands(place: str, value: object) -> tuple[tuple[str, ...], ...]:
     if not isinstance(value, list) or not all(isinstance(command, list) for command in value):
         raise BadEntry(f"{place} must be a list of commands, each a list of words")
     return tuple(tuple(command) for command in value)
 
 
-def parse_languages(text: str) -> dict[str, Language]:
+def parse_languages(text: str, own_folder: Path | None = None) -> dict[str, Language]:
     """Parse adapters.toml content and return the entries keyed by name, in file order.
 
     Raise BadEntry if an entry is invalid.
     """
     languages: dict[str, Language] = {}
-    for name, entry in tomllib.loads(text).items():
+    for name, given in tomllib.loads(text).items():
+        if not isinstance(given, dict):
+            raise BadEntry(f"{name} must come after a line with the client's name, such as [php]")
+        defaults = {"language": name, "runs_on": "", "probe": [], "hint": ""} if own_folder else {}
+        entry: dict[str, Any] = {**defaults, **given}
         unknown = set(entry) - _FIELDS
         missing = _REQUIRED - set(entry)
         if unknown or missing:
@@ -221,13 +241,13 @@ def parse_languages(text: str) -> dict[str, Language]:
             command=_words(name, entry, "command"),
             features=frozenset(_words(name, entry, "features")),
             hint=entry["hint"],
-            environment={
-                variable: _with_interpreter(value)
-                for variable, value in entry.get("environment", {}).items()
-            },
+            environment=_variables(name, entry.get("environment", {})),
             quickstart=entry.get("quickstart", ""),
             demo_build=_commands(f"{name}.demo_build", entry.get("demo_build", [])),
+            own_folder=own_folder,
         )
+        if not language.command:
+            raise BadEntry(f"{name}.command is empty")
         if not language.apis:
             raise BadEntry(f"{name}.features has neither async nor sync")
         languages[name] = language
@@ -240,6 +260,26 @@ def load_languages(path: Path = HARNESS_DIR / "adapters.toml") -> dict[str, Lang
     Raise BadEntry if an entry is invalid.
     """
     return parse_languages(path.read_text(encoding="utf-8"))
+
+
+def chosen_languages(adapters: str) -> dict[str, Language]:
+    """Return the entries of the file that `--adapters` names, or the harness's own if it is "".
+
+    Raise BadEntry, with the file's path, if the file can't be used.
+    """
+    path = Path(adapters) if adapters else HARNESS_DIR / "adapters.toml"
+    try:
+        text = path.read_text(encoding="utf-8-sig")
+        languages = parse_languages(text, path.parent if adapters else None)
+    except OSError as error:
+        raise BadEntry(f"{path}: {error.strerror}") from None
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        raise BadEntry(f"{path} is not a TOML file: {error}") from None
+    except BadEntry as error:
+        raise BadEntry(f"{path}: {error}") from None
+    if adapters and not languages:
+        raise BadEntry(f"{path} lists no client")
+    return languages
 
 
 class AdapterPool:

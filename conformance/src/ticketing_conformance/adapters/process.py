@@ -159,7 +159,7 @@ class Adapter:
                 client=str(values["client"]),
                 runtime=str(values["runtime"]),
                 features=frozenset(str(word) for word in as_list(values["features"])),
-                digest=str(values["digest"]),
+                digest=str(values.get("digest", "")),
             )
         except KeyError as error:
             self.kill()

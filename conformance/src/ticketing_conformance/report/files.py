@@ -38,6 +38,7 @@ def report_json(report: Report) -> str:
             "missing_toolchains": dict(report.missing),
             "faults": report.faults,
             "other_readers": report.other_readers(),
+            "core": report.core_lines(),
             "identity": report.digests,
             "requirements": {known.id: tests for known, tests in report.coverage},
             "results": [asdict(result) for result in report.results],
@@ -106,6 +107,7 @@ def markdown(report: Report) -> str:
     lines = ["# Conformance", "", f"Spec digest `{the_spec().digest}`.", ""]
     lines.append(", ".join(f"{report.count(outcome)} {outcome}" for outcome in OUTCOMES) + ".")
     lines += ["", *(f"{said}." for said in report.other_readers())]
+    lines += [f"- {line}" for line in report.core_lines()]
     lines += ["", "| suite | " + " | ".join(report.columns) + " |"]
     lines.append("| --- |" + " --- |" * len(report.columns))
     for suite in report.suites:
@@ -137,6 +139,7 @@ def markdown(report: Report) -> str:
     lines += [
         f"- {known.id} ({known.side}, {known.level}): {report.elsewhere.get(known.id, 'nowhere')}"
         for known, tests in report.coverage
-        if not tests
+        if not tests and known.id not in report.failures
     ]
+    lines += [f"- {name}: {len(failed)} failed" for name, failed in sorted(report.failures.items())]
     return "\n".join(lines) + "\n"

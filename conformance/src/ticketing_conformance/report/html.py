@@ -68,6 +68,7 @@ def _index(report: Report) -> str:
     counts = ", ".join(f"{report.count(outcome)} {outcome}" for outcome in OUTCOMES)
     parts = [f"<p>{counts}. Spec digest <code>{the_spec().digest}</code>.</p>"]
     parts += [f"<p>{escape(said)}.</p>" for said in report.other_readers()]
+    parts += [f"<p>{escape(line)}</p>" for line in report.core_lines()]
     clients = [
         [_cell(escape(text)) for text in (name, hello.client, hello.runtime)]
         for name, hello in report.hellos.items()
@@ -76,11 +77,7 @@ def _index(report: Report) -> str:
     parts += ["<h2>Matrix</h2>", _matrix(report)]
     problems = [f"<li>{escape(fault)}</li>" for fault in report.faults]
     problems += [f"<li>not tested: {escape(reason)}</li>" for reason in report.missing.values()]
-    problems += [
-        f'<li><a href="{page_name(r)}">{escape(r.id)} with {escape(r.column)}</a></li>'
-        for r in report.results
-        if r.outcome == "failed"
-    ]
+    problems += [f"<li>{_link(r)}</li>" for r in report.results if r.outcome == "failed"]
     problems += [
         f"<li>skipped: {escape(reason)}: {escape(', '.join(tests))}</li>"
         for reason, tests in _skips(report).items()
@@ -91,6 +88,10 @@ def _index(report: Report) -> str:
         parts += ["<h2>Identity: SHA-256 of what each client sent</h2>", _identity(report)]
     parts += ["<h2>Requirements</h2>", _requirements(report)]
     return _page("Ticketing conformance", "".join(parts))
+
+
+def _link(result: Result) -> str:
+    return f'<a href="{page_name(result)}">{escape(result.id)} with {escape(result.column)}</a>'
 
 
 def _skips(report: Report) -> dict[str, list[str]]:
@@ -133,15 +134,18 @@ def _requirements(report: Report) -> str:
         elsewhere = escape(report.elsewhere.get(known.id, ""))
         if len(tests) > 12:
             named += f" and {len(tests) - 12} more"
+        failures = report.failures.get(known.id, [])
+        kind = "passed" if tests else "" if elsewhere else "skipped"
         rows.append(
             [
-                _cell(f"<code>{escape(known.id)}</code>"),
+                _cell(f"<code>{escape(known.id)}</code>", "failed" if failures else kind),
                 _cell(f"{escape(known.side)}, {escape(known.level)}"),
                 _cell(escape(known.text)),
-                _cell(named or elsewhere or "none", "" if tests or elsewhere else "failed"),
+                _cell(named or elsewhere or "none"),
+                _cell(", ".join(map(_link, failures)), "failed" if failures else ""),
             ]
         )
-    return _table(["requirement", "of", "text", "tests that passed"], rows)
+    return _table(["requirement", "of", "text", "tests that passed", "tests that failed"], rows)
 
 
 def _failure(result: Result) -> str:

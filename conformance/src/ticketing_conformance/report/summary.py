@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 
 from ticketing_conformance.adapters.process import Hello
+from ticketing_conformance.core_verdict import CoreVerdict
 from ticketing_conformance.requirements import Requirement, load_elsewhere, spec_requirements
 from ticketing_conformance.results import Result, client_of
 
@@ -31,6 +33,12 @@ class Report:
 
     It only lists requirements that have no conformance test case.
     """
+
+    core: CoreVerdict | None = None
+
+    def core_lines(self) -> list[str]:
+        """Return the verdict of `--core`, or no lines for any other run."""
+        return self.core.lines(green=self.green) if self.core else []
 
     def count(self, outcome: str) -> int:
         """Return the number of tests with this outcome.
@@ -98,20 +106,34 @@ class Report:
                     by_requirement.setdefault(name, set()).add(result.id)
         return [(known, sorted(by_requirement.get(known.id, ()))) for known in self.requirements]
 
-    def console(self) -> str:
-        """Return the console summary: errors, the results table and totals."""
+    @cached_property
+    def failures(self) -> dict[str, list[Result]]:
+        """The failed tests of each requirement that has any."""
+        by_requirement: dict[str, list[Result]] = {}
+        for result in self.results:
+            if result.outcome == "failed":
+                for name in result.requirements:
+                    by_requirement.setdefault(name, []).append(result)
+        return by_requirement
+
+    def console(self, folder: Path | None = None) -> str:
+        """Return the console summary: errors, the results table, the report's path and totals."""
         lines = [""]
         for fault in self.faults:
             lines.append(f"FAILED: {fault}")
         for reason in self.missing.values():
             lines.append(f"SKIPPED, NOT TESTED: {reason}")
         lines += [f"{r.id}: {note}" for r in self.results for note in r.notes]
-        lines += ["", *self.table(), "", *self.other_readers()]
+        lines += ["", *self.table(), "", *self.other_readers(), *self.core_lines()]
+        if folder:
+            lines.append(f"Report: {folder.resolve() / 'index.html'}")
         lines.append(", ".join(f"{self.count(outcome)} {outcome}" for outcome in OUTCOMES))
         return "\n".join(lines)
 
     def other_readers(self) -> list[str]:
         """Return one-sentence summaries of the Kaitai and Wireshark checks."""
+        if self.core:
+            return []
         return [self._kaitai(), f"Wireshark: {self.wireshark or 'no streams were captured'}"]
 
     def _kaitai(self) -> str:

@@ -68,6 +68,8 @@ class Step:
     fields: tuple[Field, ...]
     expected: tuple[Expectation, ...]
     block: tuple[Step, ...] = ()
+    is_official: bool = False
+    """Whether the step checks a rule of the official libraries, so that `--core` leaves it out."""
 
     @property
     def verb(self) -> str:
@@ -103,6 +105,8 @@ class Case:
 
     Each is a (name, normal value, soak value) tuple.
     """
+    is_core_form: bool = False
+    """Whether the case was reduced for `--core`, where `unsupported` is a skip."""
 
     def at_length(self) -> Case:
         """Return a copy of this test case with the values and time limit for a soak test."""
@@ -184,13 +188,16 @@ def _expectations(parts: list[str]) -> tuple[Expectation, ...]:
 
 
 def parse_step(text: str, line: int) -> Step:
-    """Parse a step, which has the form `[@adapter] words fields [-> outcome | outcome]`."""
+    """Parse a step, which has the form `[official] [@adapter] words fields [-> outcomes]`."""
     parts = tokens(text)
     expected: tuple[Expectation, ...] = (Expectation("ok", ()),)
     if "->" in parts:
         arrow = parts.index("->")
         expected = _expectations(parts[arrow + 1 :])
         parts = parts[:arrow]
+    is_official = parts[:1] == ["official"]
+    if is_official:
+        del parts[0]
     adapter = ""
     if parts and parts[0].startswith("@"):
         adapter = parts.pop(0)[1:]
@@ -210,7 +217,9 @@ def parse_step(text: str, line: int) -> Step:
     names = [item.name for item in fields]
     if len(names) != len(set(names)):
         raise ScriptError("a field is given twice")
-    return Step(line, text.strip(), adapter, tuple(words), tuple(fields), expected)
+    return Step(
+        line, text.strip(), adapter, tuple(words), tuple(fields), expected, is_official=is_official
+    )
 
 
 def expand_values(words: list[str]) -> list[str]:
@@ -267,7 +276,7 @@ def _nest(lines: Iterator[tuple[int, str]], in_block: bool) -> Iterator[Step]:
             return
         if step.verb == "repeat":
             inner = tuple(_nest(lines, True))
-            step = Step(step.line, step.text, "", step.words, step.fields, step.expected, inner)
+            step = replace(step, adapter="", block=inner)
         yield step
     if in_block:
         raise ScriptError("a repeat has no end")

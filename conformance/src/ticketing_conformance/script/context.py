@@ -27,6 +27,10 @@ class RunBroken(StepFailed):
     """
 
 
+class Unsupported(Exception):
+    """Raised with `--core` if the adapter answers `unsupported`, which skips the case."""
+
+
 @dataclass
 class Capture:
     """The traffic recorded on one connection.

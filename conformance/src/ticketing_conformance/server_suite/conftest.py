@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from ticketing_conformance.server_suite.raw import NO_VERDICT, RawClient, is_verdict
+from ticketing_conformance.results import NO_VERDICT
+from ticketing_conformance.server_suite.raw import RawClient, is_verdict
 from ticketing_conformance.server_suite.raw_v3 import RawV3Client
 from ticketing_conformance.server_suite.servers import (
     PROGRAM,

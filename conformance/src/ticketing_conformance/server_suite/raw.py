@@ -40,8 +40,6 @@ NEVER_A_TOKEN = 0xFFFFFFFFFFFFFFFF
 RECEIVE_S = 30.0 * TIME_SCALE
 """How long to wait for an expected frame. The limit is high enough for a busy machine."""
 LABEL = b"suite;raw/1"
-NO_VERDICT = "no verdict"
-"""The message prefix for test failures that aren't necessarily the server's fault."""
 VERDICTS = (AssertionError, ConnectionResetError, BrokenPipeError, Malformed, pytest.fail.Exception)
 
 

@@ -15,6 +15,7 @@ from ticketing_conformance.requirements import spec_requirements
 from ticketing_conformance.results import Result, stream_texts
 from ticketing_conformance.runner import run_case
 from ticketing_conformance.script.cases import Case, ScriptError, load_cases
+from ticketing_conformance.script.core_form import CORE_FLAG, OPTIONAL_FLAG, core_form
 from ticketing_conformance.suites import identity, vectors
 from ticketing_conformance.suites.kaitai import second_opinion
 from ticketing_conformance.suites.resources import Tools
@@ -51,6 +52,8 @@ class Test:
     small disks that a test can fill up.
     """
     starts_server: bool = field(default=False, kw_only=True)
+    is_optional: bool = field(default=False, kw_only=True)
+    """Whether a client may skip the test and still pass `--core`."""
 
     @property
     def column(self) -> str:
@@ -76,7 +79,7 @@ def _run_script(
         case = replace(case, seconds=min(case.seconds, tools.case_seconds))
     outcome = run_case(case, language, api, tools.adapters, tools.servers, others)
     streams = second_opinion(tools.kaitai, outcome)
-    result = Result("", "", "", outcome.verdict, reason=outcome.failure)
+    result = Result("", "", "", outcome.verdict, reason=outcome.failure or outcome.skip_reason)
     if outcome.failure:
         result.transcript = outcome.transcript
         result.streams = stream_texts(outcome.captures)
@@ -99,6 +102,7 @@ def _case_tests(case: Case, language: Language, api: str) -> Iterator[Test]:
         run=partial(_run_script, case, language, api),
         machine=case.machine,
         starts_server=case.starts_server,
+        is_optional=OPTIONAL_FLAG in case.flags,
     )
     if case.suite != identity.SUITE:
         yield base
@@ -109,13 +113,15 @@ def _case_tests(case: Case, language: Language, api: str) -> Iterator[Test]:
         yield replace(base, id=f"{case.id}+real", run=real, starts_server=True)
 
 
-def file_tests(path: Path, languages: list[Language]) -> list[Test]:
-    """Return all tests in a file of cases or vectors.
+def file_tests(path: Path, languages: list[Language], *, core: bool = False) -> list[Test]:
+    """Return all tests in a file of cases or vectors, or with `core`, those of `--core`.
 
     Raises ScriptError or VectorError if the file is invalid.
     """
     found: list[Test] = []
     if path.suffix == ".vec":
+        if core:
+            return []
         for check in vectors.load_checks(path):
             found += [
                 Test(
@@ -132,7 +138,10 @@ def file_tests(path: Path, languages: list[Language]) -> list[Test]:
                 for language in languages
             ]
         return found
-    for case in load_cases(path):
+    cases = load_cases(path)
+    if core:
+        cases = [core_form(case) for case in cases if CORE_FLAG in case.flags]
+    for case in cases:
         if unknown := set(case.requirements) - requirement_ids():
             raise ScriptError(f"{path}:{case.line}: no requirement {', '.join(sorted(unknown))}")
         tests = [
@@ -178,7 +187,9 @@ def suite_paths() -> dict[str, list[Path]]:
     return {vectors.SUITE: [VECTORS_DIR], **paths}
 
 
-def all_tests(languages: list[Language], suites: Collection[str] = ()) -> list[Test]:
+def all_tests(
+    languages: list[Language], suites: Collection[str] = (), *, core: bool = False
+) -> list[Test]:
     """Return all tests in these suites, or in all suites if none are given."""
     return [
         test
@@ -186,5 +197,5 @@ def all_tests(languages: list[Language], suites: Collection[str] = ()) -> list[T
         if not suites or suite in suites
         for folder in folders
         for path in sorted([*folder.glob("*.case"), *folder.glob("*.vec")])
-        for test in file_tests(path, languages)
+        for test in file_tests(path, languages, core=core)
     ]
