@@ -102,7 +102,7 @@ def folder(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    return fresh_clone(tmp_path)
+    return fresh_clone(tmp_path, "my clone é")
 
 
 @pytest.fixture
@@ -186,10 +186,10 @@ def check_the_build_of_a_team(
     host = "localhost" if name == "python" else ""  # Older pips refuse a URL without a host.
     steps = re.sub(r"https://\w+\.example\.com", f"file://{host}{mirrors}", steps)
     script = [
-        f"clone={clone} mirrors={mirrors.as_uri()}/",
+        f"clone='{clone}' mirrors={mirrors.as_uri()}/",
         PROJECTS[name]["uninstall"],
         *read_quickstart(f"{steps}\n```text\n```\n").terminals,
-        f"mv {clone} {clone}-gone",
+        f"mv '{clone}' '{clone}-gone'",
         PROJECTS[name]["colleague"],
         read_quickstart(page).program,
     ]
@@ -208,8 +208,8 @@ def test_the_main_page_serves_and_tests(clone: Path, home: Path) -> None:
     quickstart = read_quickstart((ROOT_DIR / "README.md").read_text("utf-8"))
     log = clone.with_suffix(".log")
     as_printed = f"""
-        until grep -q 'try it' {log}; do sleep 0.1; done
-        eval "$(sed -n 's/^ *try it *//p' {log})"
+        until grep -q 'try it' '{log}'; do sleep 0.1; done
+        eval "$(sed -n 's/^ *try it *//p' '{log}')"
     """
     environment = new_user(home)
     printed = run([serve, as_printed + command + quickstart.terminals[-1]], clone, environment)

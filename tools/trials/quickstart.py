@@ -69,9 +69,9 @@ def _snapshot() -> Path:
     return folder / "ticketing"
 
 
-def fresh_clone(parent: Path) -> Path:
+def fresh_clone(parent: Path, name: str = "my-clone") -> Path:
     """Clone the working tree into `parent`, under a name that no page can rely on."""
-    clone = parent / "my-clone"
+    clone = parent / name
     subprocess.run(["git", "clone", "--quiet", _snapshot(), clone], check=True)
     return clone
 

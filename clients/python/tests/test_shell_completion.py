@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 from pathlib import Path
+from shlex import quote
 
 import pytest
 from shell import Screen
@@ -60,7 +61,7 @@ def in_bash(*words: str) -> set[str]:
 
 def in_fish(line: str) -> set[str]:
     """Return the completions that fish offers with the cursor at the end of `line`."""
-    found = output_of("fish", "--no-config", "-c", f"source {FISH}; complete -C '{line}'")
+    found = output_of("fish", "--no-config", "-c", f"source {quote(str(FISH))}; complete -C '{line}'")
     return {row.split("\t")[0] for row in found}
 
 
@@ -87,7 +88,8 @@ def test_zsh() -> None:
         assert f"'{name}:" in text
         assert all(f"{option}[" in text for option in options)
     screen = Screen(["zsh", "-f", "-i"], {**os.environ, "TERM": "dumb"})
-    screen.type(f"fpath=({ZSH.parent} $fpath); autoload -U compinit; compinit -u -D; echo o''k\n")
+    screen.type(f"fpath=({quote(str(ZSH.parent))} $fpath)\n")
+    screen.type("autoload -U compinit; compinit -u -D; echo o''k\n")
     screen.expect("\nok\r")
     screen.type("ticketing ru\t")
     screen.expect("ticketing ru\a?n ")
