@@ -15,7 +15,8 @@ from functools import cache
 MINIMUMS = {
     "cargo": "1.85",
     "rustc": "1.85",
-    "node": "20",
+    # The library runs on earlier versions of 20, but its tests need `--test-concurrency`.
+    "node": "20.10",
     "go": "1.24",
     "ruby": "3.1",
     "javac": "17",

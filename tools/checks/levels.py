@@ -216,7 +216,7 @@ def lint() -> Iterator[Part]:
         "kubernetes-validate --strict deploy/kubernetes.yaml deploy/kubernetes-admin.yaml",
     )
     scripts = " ".join(f"deploy/package/{name}" for name in PACKAGE_SCRIPTS)
-    yield run("lint/shell", f"shellcheck nox {scripts}", needs="shellcheck")
+    yield run("lint/shell", f"shellcheck nox clients/test-server.sh {scripts}", needs="shellcheck")
     yield run("lint/workflows", "actionlint", needs="actionlint")
     form = ("python -m tools.generate.deploy_page", f"{TSC} --project docs/deploy")
     yield generated("lint/form", *form, needs=str(ROOT / TSC))

@@ -38,7 +38,7 @@ def run(*words, cwd=ROOT, **variables):
         ("cargo", "echo cargo 1.75.0", "cargo 1.85 or newer is needed (found 1.75.0)"),
         ("cargo", "echo cargo 1.100.0", ""),
         ("cargo", "exit 1", "cargo 1.85 or newer is needed (`cargo --version` fails)"),
-        ("node", "echo v18.20.4", "node 20 or newer is needed (found 18.20.4)"),
+        ("node", "echo v18.20.4", "node 20.10 or newer is needed (found 18.20.4)"),
         ("go", "echo go version go1.24 linux/amd64", ""),
         ("javac", "echo javac 1.8.0_392 >&2", "javac 17 or newer is needed (found 1.8.0)"),
     ],
@@ -63,7 +63,8 @@ def test_with_an_old_cargo_the_python_server_waits_for_no_build(tmp_path):
 def test_the_minimums_are_those_that_the_packages_state():
     programs = {"rust": "cargo", "javascript": "node", "java": "javac", "csharp": "dotnet"}
     for name in (*programs, "go", "ruby"):
-        assert load_languages()[name].runs_on.split()[-1] == MINIMUMS[programs.get(name, name)]
+        stated = load_languages()[name].runs_on.split()[-1]
+        assert f"{MINIMUMS[programs.get(name, name)]}.".startswith(f"{stated}.")
     workspace = tomllib.loads((ENGINE / "Cargo.toml").read_text())["workspace"]
     assert workspace["package"]["rust-version"] == MINIMUMS["cargo"]
 
