@@ -61,7 +61,9 @@ def in_bash(*words: str) -> set[str]:
 
 def in_fish(line: str) -> set[str]:
     """Return the completions that fish offers with the cursor at the end of `line`."""
-    found = output_of("fish", "--no-config", "-c", f"source {quote(str(FISH))}; complete -C '{line}'")
+    found = output_of(
+        "fish", "--no-config", "-c", f"source {quote(str(FISH))}; complete -C '{line}'"
+    )
     return {row.split("\t")[0] for row in found}
 
 
