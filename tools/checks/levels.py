@@ -57,7 +57,7 @@ WITHOUT_RUST = [
     *(
         f"server/tests/table/{it.name}"
         for it in sorted(ROOT.glob("server/tests/table/test_*.py"))
-        if it.name != "test_lock_table_sharing.py"
+        if it.name not in ("test_lock_table_sharing.py", "test_table_counts.py")
     ),
 ]
 """The server's tests that use neither the compiled table nor the Rust node."""
@@ -114,6 +114,7 @@ def ci() -> Iterator[Part]:
 def full() -> Iterator[Part]:
     """Every case and test of today's code, and its agreement with the newest release."""
     yield alone(harness("conformance/all"))
+    yield alone(harness("conformance/core", "--core --only=python"))
     cluster = f"{ON_TICKETINGD} --suite=cluster"
     yield alone(harness("cluster/ticketingd", f"{cluster} -n3 --dist=worksteal"))
     yield alone(harness("cluster/python", _cases(samples.CLUSTER_CASES_IN_PYTHON, 2)))
