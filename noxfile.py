@@ -25,9 +25,13 @@ logging.getLogger("nox").addFilter(lambda record: record.msg != "uv binary not f
 
 
 def run(
-    session: nox.Session, *words: str, checks: bool = False, table: str = "", node: bool = False,
+    session: nox.Session,
+    *words: str,
+    checks: bool = False,
+    table: str = "",
+    node: bool = False,
     folder: str = "",
-) -> None:  # fmt: skip
+) -> None:
     """Run Python in the development environment.
 
     `checks` adds the tools of the slower checks, `table` the compiled lock table with that cargo

@@ -37,9 +37,14 @@ def _under_load(plan: Plan, held: int, seconds: float) -> dict[str, Any]:
     ) as cluster:
         term = _metric(cluster.nodes[cluster.leader], "raft_term")
         measured = load.cluster_pairs(
-            cluster, seconds=seconds, connections=50, in_flight=64, hold=held, key_bytes=128,
+            cluster,
+            seconds=seconds,
+            connections=50,
+            in_flight=64,
+            hold=held,
+            key_bytes=128,
             lease_ms=600_000,
-        )  # fmt: skip
+        )
         elections = max(_metric(node, "raft_term") for node in cluster.nodes) - term
         # One snapshot falls into the time in which the table is filled.
         made = min(_metric(node, "snapshot_duration_seconds_count") for node in cluster.nodes) - 1

@@ -189,9 +189,11 @@ def main() -> int:
         "--max-memory", type=parse_size, metavar="SIZE", help="cap each server's memory"
     )
     parser.add_argument(
-        "--seconds", type=float, default=ATTACK_S,
+        "--seconds",
+        type=float,
+        default=ATTACK_S,
         help="with --max-memory, when to stop an attack that reaches no limit (120)",
-    )  # fmt: skip
+    )
     given = parser.parse_args()
     if given.max_memory is not None:
         trial = capped.Trial(given.max_memory, given.engine, given.seconds)

@@ -321,8 +321,11 @@ def go_clients(
         subprocess.run(["go", "build", "-C", sources, "-o", program, "."], check=True)
         with subprocess.Popen(
             [program, f"-url={url}", *flags],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env,
-        ) as herd:  # fmt: skip
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            env=env,
+        ) as herd:
             assert herd.stdout is not None
             if not herd.stdout.readline():
                 sys.exit("the clients did not get their tickets to begin with")
@@ -352,12 +355,24 @@ def tls_settings(key: str | None) -> Iterator[dict[str, str]]:
         files = {"tls_cert": f"{folder}/server.pem", "tls_key": f"{folder}/server.key"}
         subprocess.run(
             [
-                "openssl", "req", "-x509", "-newkey", *KEYS[key], "-nodes", "-subj", "/CN=herd",
-                "-addext", "subjectAltName=IP:127.0.0.1",
-                "-out", files["tls_cert"], "-keyout", files["tls_key"],
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                *KEYS[key],
+                "-nodes",
+                "-subj",
+                "/CN=herd",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+                "-out",
+                files["tls_cert"],
+                "-keyout",
+                files["tls_key"],
             ],
-            check=True, capture_output=True,
-        )  # fmt: skip
+            check=True,
+            capture_output=True,
+        )
         yield files
 
 

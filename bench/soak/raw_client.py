@@ -124,9 +124,12 @@ class Connection(_Stream):
     """A client connection of the current protocol version."""
 
     def __init__(
-        self, address: tuple[str, int], client_id: int, number: int = 1,
+        self,
+        address: tuple[str, int],
+        client_id: int,
+        number: int = 1,
         tls: ssl.SSLContext | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Connect to the server and complete the handshake."""
         super().__init__(address, tls)
         greeting = self._read(c.GREETING_BYTES)

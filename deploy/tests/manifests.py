@@ -93,10 +93,11 @@ def nodes_of(
         (folder / str(slot)).mkdir(exist_ok=True)
         fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(slot)}
         given = {
-            each["name"]: each["value"] if "value" in each
+            each["name"]: each["value"]
+            if "value" in each
             else fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
             for each in container["env"]
-        }  # fmt: skip
+        }
         nodes.append(
             Container(
                 name=str(slot),
@@ -149,10 +150,12 @@ def api_server(*documents: Document) -> Iterator[tuple[str, ...]]:
         # Helm adds this metadata to the resources that it creates.
         labels = metadata.setdefault("labels", {})
         labels["app.kubernetes.io/managed-by"] = "Helm"
-        metadata.setdefault("annotations", {}).update({
-            "meta.helm.sh/release-name": labels.get("app.kubernetes.io/instance", ""),
-            "meta.helm.sh/release-namespace": metadata["namespace"],
-        })  # fmt: skip
+        metadata.setdefault("annotations", {}).update(
+            {
+                "meta.helm.sh/release-name": labels.get("app.kubernetes.io/instance", ""),
+                "meta.helm.sh/release-namespace": metadata["namespace"],
+            }
+        )
         root = f"/{'api' if version == 'v1' else 'apis'}/{version}/namespaces"
         kinds = f"{document['kind'].lower()}s"
         answers[f"{root}/{metadata['namespace']}/{kinds}/{metadata['name']}"] = document

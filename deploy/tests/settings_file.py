@@ -61,8 +61,12 @@ class SettingsFile:
         with self.path.open() as stdin:
             return subprocess.run(
                 [self.daemon, "environment", command, self.path, *words],
-                stdin=stdin, env=env, cwd=self.path.parent, capture_output=True, text=True,
-            )  # fmt: skip
+                stdin=stdin,
+                env=env,
+                cwd=self.path.parent,
+                capture_output=True,
+                text=True,
+            )
 
     def variables(self) -> dict[str, str]:
         listed = self.ask("run", "/usr/bin/env", "-0").stdout

@@ -74,9 +74,17 @@ def test_each_node_needs_a_machine_of_its_own(nodes: int) -> None:
 
 @pytest.mark.parametrize(
     ("nodes", "down", "is_refused"),
-    [(3, [], False), (3, [0], True), (3, [1], True), (3, [2], False), (3, [0, 1, 2], False),
-     (5, [0], False), (5, [0, 4], False), (5, [0, 3], True)],
-)  # fmt: skip
+    [
+        (3, [], False),
+        (3, [0], True),
+        (3, [1], True),
+        (3, [2], False),
+        (3, [0, 1, 2], False),
+        (5, [0], False),
+        (5, [0, 4], False),
+        (5, [0, 3], True),
+    ],
+)
 def test_an_upgrade_keeps_a_majority(nodes: int, down: list[int], is_refused: bool) -> None:
     code, text = upgrade(nodes, down)
     assert bool(code) == is_refused, text

@@ -272,13 +272,15 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
             [programs[slot > 0]],
             given | ({"TICKETING_SLOT": str(slot)} if size > 1 else {}),
             {
-                **hosts, "127.0.0.1": address, "/etc/ticketing": str(configuration),
+                **hosts,
+                "127.0.0.1": address,
+                "/etc/ticketing": str(configuration),
                 WRITABLE: str(tmp_path / str(slot)),
             },
             tmp_path / f"{slot}.log",
         )
         for slot, address in enumerate(addresses)
-    ]  # fmt: skip
+    ]
     with running(nodes):
         url = f"ticketings://{','.join(f'{address}:5225' for address in addresses)}"
         tls = ticketing.sync.TlsOptions(ca_file=configuration / "ca.pem")

@@ -54,8 +54,10 @@ class Prometheus:
         for name in config["rule_files"]:
             (site.office.home / name).write_text(faster((MONITORING / name).read_text()))
         (site.office.home / "prometheus.yml").write_text(yaml.safe_dump(config))
-        site.office.run("prometheus --config.file prometheus.yml --storage.tsdb.path samples"
-                        " --web.listen-address 127.0.0.1:9090 > prometheus.log 2>&1 &")  # fmt: skip
+        site.office.run(
+            "prometheus --config.file prometheus.yml --storage.tsdb.path samples"
+            " --web.listen-address 127.0.0.1:9090 > prometheus.log 2>&1 &"
+        )
         self.wait_for("count(count_over_time(ticketing_ready[5m]) >= 2) == 3")
 
     def _get(self, path: str, query: str = "") -> Any:

@@ -104,9 +104,10 @@ def test_the_cluster_secret_needs_its_second_round(site: Site, reader: Reader) -
 
 @on_both_servers
 @follows(
-    "secrets.md#changing-secrets-and-certificates", "secrets.md#the-clients-secret",
+    "secrets.md#changing-secrets-and-certificates",
+    "secrets.md#the-clients-secret",
     "secrets.md#if-a-file-is-broken",
-)  # fmt: skip
+)
 def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reader) -> None:
     hosts, office = site.cluster(), site.office
     site.start_job()

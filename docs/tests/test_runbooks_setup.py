@@ -40,9 +40,14 @@ def new_client(site: Site, reader: Reader, source: Host) -> Host:
 
 @on_both_servers
 @follows(
-    "server.md", "server.md#start-the-server", "server.md#check-the-server", "server.md#memory",
-    "server.md#at-a-limit", "server.md#disk-space", "server.md#if-the-disk-is-smaller",
-)  # fmt: skip
+    "server.md",
+    "server.md#start-the-server",
+    "server.md#check-the-server",
+    "server.md#memory",
+    "server.md#at-a-limit",
+    "server.md#disk-space",
+    "server.md#if-the-disk-is-smaller",
+)
 def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     server = site.connect()
     make, start = reader.blocks("server.md#start-the-server")
@@ -73,9 +78,14 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
 
 @on_both_servers
 @follows(
-    "cluster.md", "cluster.md#make-the-secrets", START, CHECK, "tls.md",
-    "cluster.md#only-the-leader-serves-clients", "cluster.md#distance-between-nodes",
-)  # fmt: skip
+    "cluster.md",
+    "cluster.md#make-the-secrets",
+    START,
+    CHECK,
+    "tls.md",
+    "cluster.md#only-the-leader-serves-clients",
+    "cluster.md#distance-between-nodes",
+)
 def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: Reader) -> None:
     a, b, c = hosts = [site.connect() for _ in range(3)]
     paste(site, reader, *reader.blocks("cluster.md#make-the-secrets"), a)

@@ -44,11 +44,20 @@ def test_the_table_of_symptoms_links_to_every_entry() -> None:
 
 @on_both_servers
 @pytest.mark.slow
-@follows(*entries(
-    "no-server-answers", "the-cluster-has-no-leader", "grants-are-paused", "requests-are-slow",
-    "the-disk-is-slow", "the-server-is-short-of-cpu", "leadership-keeps-changing",
-    "locks-work-but-an-outage-is-near", "a-node-is-down", "names-resolve-slowly-or-not-at-all",
-))  # fmt: skip
+@follows(
+    *entries(
+        "no-server-answers",
+        "the-cluster-has-no-leader",
+        "grants-are-paused",
+        "requests-are-slow",
+        "the-disk-is-slow",
+        "the-server-is-short-of-cpu",
+        "leadership-keeps-changing",
+        "locks-work-but-an-outage-is-near",
+        "a-node-is-down",
+        "names-resolve-slowly-or-not-at-all",
+    )
+)
 def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
     # deploy/tests/test_alerts.py makes alerts fire.
@@ -83,11 +92,21 @@ def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> Non
 
 @on_both_servers
 @pytest.mark.slow
-@follows(*entries(
-    "some-clients-fail", "no-greeting-arrives", "a-crowd-returns-over-tls", "a-secret-is-refused",
-    "a-limit-is-reached", "one-key-causes-trouble", "a-key-stays-locked", "leases-run-out",
-    "a-server-is-not-ready", "the-log-grows", "a-certificate-expires",
-))  # fmt: skip
+@follows(
+    *entries(
+        "some-clients-fail",
+        "no-greeting-arrives",
+        "a-crowd-returns-over-tls",
+        "a-secret-is-refused",
+        "a-limit-is-reached",
+        "one-key-causes-trouble",
+        "a-key-stays-locked",
+        "leases-run-out",
+        "a-server-is-not-ready",
+        "the-log-grows",
+        "a-certificate-expires",
+    )
+)
 def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     server.set(max_held_keys="2")

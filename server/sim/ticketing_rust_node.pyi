@@ -41,9 +41,14 @@ def write_replaced(directory: Directory, succession: Succession) -> None: ...
 
 class Raft:
     def __new__(
-        cls, node_id: int, restored: Restored, entropy: Iterator[int], now_ns: int, timing: Timing,
+        cls,
+        node_id: int,
+        restored: Restored,
+        entropy: Iterator[int],
+        now_ns: int,
+        timing: Timing,
         windows: Windows,
-    ) -> Self: ...  # fmt: skip
+    ) -> Self: ...
     def state(self) -> tuple[_Values, list[tuple[int, _Values]], int | None]:
         """Return `RAFT_STATE`, each peer's id and `PEER_STATE`, and `wake_ns`."""
 
@@ -103,9 +108,14 @@ class Node:
     """A node and its interpreter. See `node_view.Node` too."""
 
     def __new__(
-        cls, settings: NodeSettings, store: Store, entropy: Iterator[int], now_ns: int,
-        rules: tuple[Timing, Windows, SnapshotPolicy], cached_bytes: int,
-    ) -> Self:  # fmt: skip
+        cls,
+        settings: NodeSettings,
+        store: Store,
+        entropy: Iterator[int],
+        now_ns: int,
+        rules: tuple[Timing, Windows, SnapshotPolicy],
+        cached_bytes: int,
+    ) -> Self:
         """Start from what `store` found when it was opened."""
 
     @property

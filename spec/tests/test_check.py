@@ -53,103 +53,183 @@ def named(raw: Raw, table: str, name: str) -> Raw:
 SCHEMA_CASES: list[tuple[Callable[[Raw], Any], str]] = [
     (lambda r: r.pop("frame"), "the file: lacks frame; expected protocol, "),
     (lambda r: r.update(frames=[]), "the file: has frames; expected only "),
-    (lambda r: frame(r, "client", "acquire").update(op="a"),
-     'frame client acquire, op: is "a"; expected a string that matches ^[A-Z]$'),
-    (lambda r: field(r, "client", "acquire", "wait_ms").update(type="u24"),
-     'frame client acquire, fields wait_ms, type: is "u24"; expected one of u8, u16'),
-    (lambda r: field(r, "client", "acquire", "wait_ms").update(origin="clock"),
-     'fields wait_ms, origin: is "clock"; expected one of caller, constant'),
-    (lambda r: named(r, "error", "bad_frame").update(code=0),
-     "error bad_frame, code: is 0; expected 1 or more"),
-    (lambda r: named(r, "error", "bad_frame").update(code=256),
-     "error bad_frame, code: is 256; expected 255 or less"),
-    (lambda r: named(r, "error", "bad_frame").update(closes="yes"),
-     'error bad_frame, closes: is "yes"; expected boolean'),
-    (lambda r: named(r, "limit", "key_bytes_max").update(value=-1),
-     "value: is -1; expected 0 or more"),
-    (lambda r: r["requirement"][0].update(id="REQ-FRAME"),
-     'requirement REQ-FRAME, id: is "REQ-FRAME"; expected a string that matches'),
+    (
+        lambda r: frame(r, "client", "acquire").update(op="a"),
+        'frame client acquire, op: is "a"; expected a string that matches ^[A-Z]$',
+    ),
+    (
+        lambda r: field(r, "client", "acquire", "wait_ms").update(type="u24"),
+        'frame client acquire, fields wait_ms, type: is "u24"; expected one of u8, u16',
+    ),
+    (
+        lambda r: field(r, "client", "acquire", "wait_ms").update(origin="clock"),
+        'fields wait_ms, origin: is "clock"; expected one of caller, constant',
+    ),
+    (
+        lambda r: named(r, "error", "bad_frame").update(code=0),
+        "error bad_frame, code: is 0; expected 1 or more",
+    ),
+    (
+        lambda r: named(r, "error", "bad_frame").update(code=256),
+        "error bad_frame, code: is 256; expected 255 or less",
+    ),
+    (
+        lambda r: named(r, "error", "bad_frame").update(closes="yes"),
+        'error bad_frame, closes: is "yes"; expected boolean',
+    ),
+    (
+        lambda r: named(r, "limit", "key_bytes_max").update(value=-1),
+        "value: is -1; expected 0 or more",
+    ),
+    (
+        lambda r: r["requirement"][0].update(id="REQ-FRAME"),
+        'requirement REQ-FRAME, id: is "REQ-FRAME"; expected a string that matches',
+    ),
     (lambda r: r["requirement"][0].update(text="no sentence"), "expected a string that matches"),
-    (lambda r: r["protocol"].update(header=["op:u8"]),
-     'protocol, header: is ["op:u8"]; expected ["op'),
-]  # fmt: skip
+    (
+        lambda r: r["protocol"].update(header=["op:u8"]),
+        'protocol, header: is ["op:u8"]; expected ["op',
+    ),
+]
 
 REFERENCE_CASES: list[tuple[Callable[[Raw], Any], str]] = [
-    (lambda r: field(r, "client", "acquire", "lease_ms").update(min="lease_mn"),
-     "client acquire, field lease_ms: min is 'lease_mn'; expected a number or a limit's name"),
-    (lambda r: r["preamble"][0]["fields"][0].update(const="magic"),
-     "server greeting, field magic: const is 'magic'; expected the name of a context"),
-    (lambda r: field(r, "client", "hello", "mac").pop("size"),
-     "client hello, field mac: type bytes has no size"),
-]  # fmt: skip
+    (
+        lambda r: field(r, "client", "acquire", "lease_ms").update(min="lease_mn"),
+        "client acquire, field lease_ms: min is 'lease_mn'; expected a number or a limit's name",
+    ),
+    (
+        lambda r: r["preamble"][0]["fields"][0].update(const="magic"),
+        "server greeting, field magic: const is 'magic'; expected the name of a context",
+    ),
+    (
+        lambda r: field(r, "client", "hello", "mac").pop("size"),
+        "client hello, field mac: type bytes has no size",
+    ),
+]
 
 SEMANTIC_CASES: list[tuple[Callable[[Raw], Any], str]] = [
-    (lambda r: frame(r, "client", "release").update(op="A"),
-     "client op A appears 2 times; expected once"),
-    (lambda r: frame(r, "client", "release").update(name="acquire"),
-     "client frame acquire appears 2"),
-    (lambda r: r["requirement"].append(r["requirement"][0]),
-     "requirement REQ-FRAME-HEADER appears 2"),
+    (
+        lambda r: frame(r, "client", "release").update(op="A"),
+        "client op A appears 2 times; expected once",
+    ),
+    (
+        lambda r: frame(r, "client", "release").update(name="acquire"),
+        "client frame acquire appears 2",
+    ),
+    (
+        lambda r: r["requirement"].append(r["requirement"][0]),
+        "requirement REQ-FRAME-HEADER appears 2",
+    ),
     (lambda r: named(r, "error", "forbidden").update(code=1), "error code 1 appears 2 times"),
-    (lambda r: named(r, "timer", "drain_timeout_ms").update(name="drain_timeout"),
-     "timer drain_timeout: the name lacks its unit 'ms'; expected one with _ms"),
-    (lambda r: named(r, "limit", "key_bytes_min").update(value=200),
-     "key_bytes_min is 200, above its maximum 128"),
-    (lambda r: frame(r, "client", "acquire")["fields"].reverse(),
-     "client acquire, field key: the tail must be the last field"),
-    (lambda r: field(r, "server", "welcome", "keepalive_s").update(min=5000),
-     "server welcome, field keepalive_s: min 5000 is above max 3600"),
-    (lambda r: field(r, "server", "welcome", "keepalive_s").update(max=65536),
-     "max 65536 does not fit into u16"),
-    (lambda r: field(r, "server", "welcome", "role").update(enum="rolle"),
-     "enum is 'rolle'; expected one of drop, error, mode, role"),
+    (
+        lambda r: named(r, "timer", "drain_timeout_ms").update(name="drain_timeout"),
+        "timer drain_timeout: the name lacks its unit 'ms'; expected one with _ms",
+    ),
+    (
+        lambda r: named(r, "limit", "key_bytes_min").update(value=200),
+        "key_bytes_min is 200, above its maximum 128",
+    ),
+    (
+        lambda r: frame(r, "client", "acquire")["fields"].reverse(),
+        "client acquire, field key: the tail must be the last field",
+    ),
+    (
+        lambda r: field(r, "server", "welcome", "keepalive_s").update(min=5000),
+        "server welcome, field keepalive_s: min 5000 is above max 3600",
+    ),
+    (
+        lambda r: field(r, "server", "welcome", "keepalive_s").update(max=65536),
+        "max 65536 does not fit into u16",
+    ),
+    (
+        lambda r: field(r, "server", "welcome", "role").update(enum="rolle"),
+        "enum is 'rolle'; expected one of drop, error, mode, role",
+    ),
     (lambda r: field(r, "server", "welcome", "role").update(type="u16"), "type u16; expected u8"),
     (lambda r: r["preamble"][0]["fields"][0].update(size=7), "size is 7; expected 6 as its const"),
-    (lambda r: field(r, "client", "acquire", "key").update(refusal="bad_key"),
-     "refusal is 'bad_key'; expected the name of an error"),
-    (lambda r: field(r, "client", "hello", "label").update(forbidden="20"),
-     "forbidden bytes are set on a label; expected a key or keys"),
+    (
+        lambda r: field(r, "client", "acquire", "key").update(refusal="bad_key"),
+        "refusal is 'bad_key'; expected the name of an error",
+    ),
+    (
+        lambda r: field(r, "client", "hello", "label").update(forbidden="20"),
+        "forbidden bytes are set on a label; expected a key or keys",
+    ),
     (lambda r: frame(r, "client", "ping").pop("replies"), "client ping: has no replies"),
     (lambda r: frame(r, "server", "ping").update(replies=["ping"]), "server ping: has replies"),
-    (lambda r: frame(r, "client", "ping").update(replies=["pong"]),
-     "client ping: reply 'pong' is not a server frame; expected cancelled, "),
-    (lambda r: named(r, "limit", "key_bytes_max").update(value=240),
-     "client acquire: may have 259 bytes; a frame with one key is limited to 255"),
-    (lambda r: named(r, "limit", "set_keys_max").update(value=600),
-     "client acquire_set: its body may have 77417 bytes; the limit is 65535"),
-    (lambda r: r["preamble"][0]["fields"].append(field(r, "client", "acquire", "key")),
-     "preamble greeting has a tail key; expected fixed fields"),
-    (lambda r: r["requirement"][0].update(text="It works. It does. Really well indeed."),
-     "requirement REQ-FRAME-HEADER: has several sentences"),
+    (
+        lambda r: frame(r, "client", "ping").update(replies=["pong"]),
+        "client ping: reply 'pong' is not a server frame; expected cancelled, ",
+    ),
+    (
+        lambda r: named(r, "limit", "key_bytes_max").update(value=240),
+        "client acquire: may have 259 bytes; a frame with one key is limited to 255",
+    ),
+    (
+        lambda r: named(r, "limit", "set_keys_max").update(value=600),
+        "client acquire_set: its body may have 77417 bytes; the limit is 65535",
+    ),
+    (
+        lambda r: r["preamble"][0]["fields"].append(field(r, "client", "acquire", "key")),
+        "preamble greeting has a tail key; expected fixed fields",
+    ),
+    (
+        lambda r: r["requirement"][0].update(text="It works. It does. Really well indeed."),
+        "requirement REQ-FRAME-HEADER: has several sentences",
+    ),
     (lambda r: r["requirement"][0].update(text="It is so."), "expected a full sentence"),
-    (lambda r: r["requirement"][0].update(text="A peer should send whole frames only."),
-     "a MUST says 'should'"),
-    (lambda r: named(r, "malformed", "zero-lease").update(error="bad"),
-     "malformed zero-lease: error is 'bad'; expected the name of an error"),
-    (lambda r: named(r, "malformed", "zero-lease").update(spoil="lease_none"),
-     "malformed zero-lease: spoil is 'lease_none'; expected one of truncate, "),
-    (lambda r: named(r, "malformed", "second-hello").update(spoil="op"),
-     "malformed second-hello: a case of layer state has a spoil"),
-    (lambda r: named(r, "digest", "proof")["parts"].append("context:nothing"),
-     "digest proof: 'context:nothing' names no context"),
-    (lambda r: named(r, "digest", "proof")["parts"].append("welcome.colour"),
-     "digest proof: 'welcome.colour' names no field; expected frame.field"),
-    (lambda r: named(r, "digest", "proof").pop("key"),
-     "digest proof: HMAC-SHA-256 has keyed=False"),
-    (lambda r: named(r, "machine", "ticket")["transitions"][0].update(to="kept"),
-     "machine ticket: 'kept' is not one of held, ended"),
-    (lambda r: named(r, "machine", "ticket")["states"].append({"name": "limbo", "about": "no way"}),
-     "machine ticket: state limbo is never reached from held"),
-    (lambda r: named(r, "machine", "ticket")["transitions"].append(
-        named(r, "machine", "ticket")["transitions"][0]),
-     "machine ticket, transition held on same owner repeats its acquire request appears 2 times"),
-]  # fmt: skip
+    (
+        lambda r: r["requirement"][0].update(text="A peer should send whole frames only."),
+        "a MUST says 'should'",
+    ),
+    (
+        lambda r: named(r, "malformed", "zero-lease").update(error="bad"),
+        "malformed zero-lease: error is 'bad'; expected the name of an error",
+    ),
+    (
+        lambda r: named(r, "malformed", "zero-lease").update(spoil="lease_none"),
+        "malformed zero-lease: spoil is 'lease_none'; expected one of truncate, ",
+    ),
+    (
+        lambda r: named(r, "malformed", "second-hello").update(spoil="op"),
+        "malformed second-hello: a case of layer state has a spoil",
+    ),
+    (
+        lambda r: named(r, "digest", "proof")["parts"].append("context:nothing"),
+        "digest proof: 'context:nothing' names no context",
+    ),
+    (
+        lambda r: named(r, "digest", "proof")["parts"].append("welcome.colour"),
+        "digest proof: 'welcome.colour' names no field; expected frame.field",
+    ),
+    (
+        lambda r: named(r, "digest", "proof").pop("key"),
+        "digest proof: HMAC-SHA-256 has keyed=False",
+    ),
+    (
+        lambda r: named(r, "machine", "ticket")["transitions"][0].update(to="kept"),
+        "machine ticket: 'kept' is not one of held, ended",
+    ),
+    (
+        lambda r: named(r, "machine", "ticket")["states"].append(
+            {"name": "limbo", "about": "no way"}
+        ),
+        "machine ticket: state limbo is never reached from held",
+    ),
+    (
+        lambda r: named(r, "machine", "ticket")["transitions"].append(
+            named(r, "machine", "ticket")["transitions"][0]
+        ),
+        "machine ticket, transition held on same owner repeats its acquire request appears 2 times",
+    ),
+]
 
 
 @pytest.mark.parametrize(
-    ("change", "message"), SCHEMA_CASES + REFERENCE_CASES + SEMANTIC_CASES,
+    ("change", "message"),
+    SCHEMA_CASES + REFERENCE_CASES + SEMANTIC_CASES,
     ids=[re.sub(r"\W+", "-", m)[:50] for _, m in SCHEMA_CASES + REFERENCE_CASES + SEMANTIC_CASES],
-)  # fmt: skip
+)
 def test_a_mistake_is_named(change: Callable[[Raw], None], message: str) -> None:
     found = problems(change)
     assert [p for p in found if message in p], found
@@ -174,8 +254,12 @@ def test_a_wrong_layer_is_found_by_the_generator(tmp_path: Path) -> None:
 
     text = (SPEC_DIR / "ticketing.toml").read_text()
     path = tmp_path / "ticketing.toml"
-    path.write_text(text.replace('"empty-key", side = "client", layer = "frame"',
-                                 '"empty-key", side = "client", layer = "body"'))  # fmt: skip
+    path.write_text(
+        text.replace(
+            '"empty-key", side = "client", layer = "frame"',
+            '"empty-key", side = "client", layer = "body"',
+        )
+    )
     with pytest.raises(SpecError, match="malformed empty-key: layer is 'body', but acquire"):
         vectors.files(read_spec(path))
 

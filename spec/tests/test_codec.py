@@ -35,34 +35,87 @@ SET = f"{ONE} 00000000 00000001"
 OLDEST = "0000000000000005 ffff 00000102 02 c3a9 0000000000000006 0001 00000000 00"
 
 BY_HAND = [
-    ("client", "hello",
-     {"version": 4, "client_id": 1, "connection": 2, "client_nonce": SIXTEEN, "mac": THIRTY_TWO,
-      "label": b"a;py/1"},
-     "48 0043 04 0000000000000001 00000002 " + SIXTEEN.hex() + THIRTY_TWO.hex() + "613b70792f31"),
-    ("client", "acquire",
-     {"request_id": 258, "wait_ms": 2**32 - 1, "lease_ms": 30_000, "key": b"ab"},
-     "41 0012 0000000000000102 ffffffff 00007530 6162"),
-    ("client", "acquire_set", {"request_id": 1, "wait_ms": 0, "lease_ms": 1, "keys": [b"a", b"bc"]},
-     "53 0016 0000000000000001 00000000 00000001 02 01 61 02 6263"),
-    ("client", "release", {"request_id": 3, "token": 2**63, "key": b"k"},
-     "52 0011 0000000000000003 8000000000000000 6b"),
-    ("client", "extend", {"request_id": 4, "token": 5, "lease_ms": 0xFFFFFFFE, "key": b"k"},
-     "58 0015 0000000000000004 0000000000000005 fffffffe 6b"),
-    ("client", "cancel", {"request_id": 6, "acquire_id": 4, "key": b"\0"},
-     "43 0011 0000000000000006 0000000000000004 00"),
+    (
+        "client",
+        "hello",
+        {
+            "version": 4,
+            "client_id": 1,
+            "connection": 2,
+            "client_nonce": SIXTEEN,
+            "mac": THIRTY_TWO,
+            "label": b"a;py/1",
+        },
+        "48 0043 04 0000000000000001 00000002 " + SIXTEEN.hex() + THIRTY_TWO.hex() + "613b70792f31",
+    ),
+    (
+        "client",
+        "acquire",
+        {"request_id": 258, "wait_ms": 2**32 - 1, "lease_ms": 30_000, "key": b"ab"},
+        "41 0012 0000000000000102 ffffffff 00007530 6162",
+    ),
+    (
+        "client",
+        "acquire_set",
+        {"request_id": 1, "wait_ms": 0, "lease_ms": 1, "keys": [b"a", b"bc"]},
+        "53 0016 0000000000000001 00000000 00000001 02 01 61 02 6263",
+    ),
+    (
+        "client",
+        "release",
+        {"request_id": 3, "token": 2**63, "key": b"k"},
+        "52 0011 0000000000000003 8000000000000000 6b",
+    ),
+    (
+        "client",
+        "extend",
+        {"request_id": 4, "token": 5, "lease_ms": 0xFFFFFFFE, "key": b"k"},
+        "58 0015 0000000000000004 0000000000000005 fffffffe 6b",
+    ),
+    (
+        "client",
+        "cancel",
+        {"request_id": 6, "acquire_id": 4, "key": b"\0"},
+        "43 0011 0000000000000006 0000000000000004 00",
+    ),
     ("client", "ping", {"echo": 0}, "50 0008 0000000000000000"),
-    ("client", "acquire_limited",
-     {"request_id": 1, "wait_ms": 2, "lease_ms": 3, "limit": 258, "key": b"k"},
-     "4d 0013 0000000000000001 00000002 00000003 0102 6b"),
+    (
+        "client",
+        "acquire_limited",
+        {"request_id": 1, "wait_ms": 2, "lease_ms": 3, "limit": 258, "key": b"k"},
+        "4d 0013 0000000000000001 00000002 00000003 0102 6b",
+    ),
     ("client", "inspect", {"request_id": 1, "key": b"k"}, "51 0009 0000000000000001 6b"),
-    ("server", "holders",
-     {"request_id": 1, "holders": 2, "waiters": 3, "paused_ms": 4, "oldest": bytes.fromhex(OLDEST)},
-     "51 0034 0000000000000001 00000002 00000003 00000004 " + OLDEST),
-    ("server", "welcome",
-     {"role": 1, "keepalive_s": 5, "fingerprint": THIRTY_TWO, "proof": bytes(32), "leader": b"h:1"},
-     "57 0046 01 0005 " + THIRTY_TWO.hex() + "00" * 32 + "683a31"),
-    ("server", "granted", {"request_id": 1, "token": 2, "waited_ms": 3},
-     "41 0014 0000000000000001 0000000000000002 00000003"),
+    (
+        "server",
+        "holders",
+        {
+            "request_id": 1,
+            "holders": 2,
+            "waiters": 3,
+            "paused_ms": 4,
+            "oldest": bytes.fromhex(OLDEST),
+        },
+        "51 0034 0000000000000001 00000002 00000003 00000004 " + OLDEST,
+    ),
+    (
+        "server",
+        "welcome",
+        {
+            "role": 1,
+            "keepalive_s": 5,
+            "fingerprint": THIRTY_TWO,
+            "proof": bytes(32),
+            "leader": b"h:1",
+        },
+        "57 0046 01 0005 " + THIRTY_TWO.hex() + "00" * 32 + "683a31",
+    ),
+    (
+        "server",
+        "granted",
+        {"request_id": 1, "token": 2, "waited_ms": 3},
+        "41 0014 0000000000000001 0000000000000002 00000003",
+    ),
     ("server", "timed_out", {"request_id": 1}, "54 0008 0000000000000001"),
     ("server", "overloaded", {"request_id": 1}, "42 0008 0000000000000001"),
     ("server", "released", {"request_id": 1}, "52 0008 0000000000000001"),
@@ -71,24 +124,52 @@ BY_HAND = [
     ("server", "cancelled", {"request_id": 1}, "43 0008 0000000000000001"),
     ("server", "dropped", {"token": 7, "reason": 3}, "44 0009 0000000000000007 03"),
     ("server", "leader", {"leader": b""}, "4c 0000"),
-    ("server", "error", {"request_id": 0, "code": 11, "text": b"no"},
-     "45 000b 0000000000000000 0b 6e6f"),
+    (
+        "server",
+        "error",
+        {"request_id": 0, "code": 11, "text": b"no"},
+        "45 000b 0000000000000000 0b 6e6f",
+    ),
     ("server", "ping", {"echo": 2**64 - 1}, "50 0008 ffffffffffffffff"),
-]  # fmt: skip
+]
 
 BY_HAND_V3 = [
-    ("client", "acquire", {"request_id": 1, "wait_s": 2, "lease_s": 250, "key": b"k"},
-     "41 000b 0000000000000001 02 fa 6b"),
-    ("client", "acquire_set", {"request_id": 1, "wait_s": 0, "lease_s": 1, "keys": [b"a", b"b"]},
-     "53 000f 0000000000000001 00 01 02 01 61 01 62"),
-    ("client", "release", {"request_id": 1, "token": 2, "key": b"k"},
-     "52 0011 0000000000000001 0000000000000002 6b"),
-    ("client", "release_set", {"request_id": 1, "token": 2, "keys": [b"a", b"b"]},
-     "47 0015 0000000000000001 0000000000000002 02 01 61 01 62"),
-    ("server", "granted", {"request_id": 1, "token": 2},
-     "41 0010 0000000000000001 0000000000000002"),
-    ("server", "granted_set", {"request_id": 1, "token": 2},
-     "53 0010 0000000000000001 0000000000000002"),
+    (
+        "client",
+        "acquire",
+        {"request_id": 1, "wait_s": 2, "lease_s": 250, "key": b"k"},
+        "41 000b 0000000000000001 02 fa 6b",
+    ),
+    (
+        "client",
+        "acquire_set",
+        {"request_id": 1, "wait_s": 0, "lease_s": 1, "keys": [b"a", b"b"]},
+        "53 000f 0000000000000001 00 01 02 01 61 01 62",
+    ),
+    (
+        "client",
+        "release",
+        {"request_id": 1, "token": 2, "key": b"k"},
+        "52 0011 0000000000000001 0000000000000002 6b",
+    ),
+    (
+        "client",
+        "release_set",
+        {"request_id": 1, "token": 2, "keys": [b"a", b"b"]},
+        "47 0015 0000000000000001 0000000000000002 02 01 61 01 62",
+    ),
+    (
+        "server",
+        "granted",
+        {"request_id": 1, "token": 2},
+        "41 0010 0000000000000001 0000000000000002",
+    ),
+    (
+        "server",
+        "granted_set",
+        {"request_id": 1, "token": 2},
+        "53 0010 0000000000000001 0000000000000002",
+    ),
     ("server", "released", {"request_id": 1}, "52 0008 0000000000000001"),
     ("server", "released_set", {"request_id": 1}, "47 0008 0000000000000001"),
     ("server", "not_held", {"request_id": 1}, "4e 0008 0000000000000001"),
@@ -98,7 +179,7 @@ BY_HAND_V3 = [
     ("server", "moved", {"request_id": 1, "slot": 255}, "4d 0009 0000000000000001 ff"),
     ("server", "leader", {"slot": 2}, "4c 0001 02"),
     ("server", "error", {"request_id": 1, "code": 7}, "45 0009 0000000000000001 07"),
-]  # fmt: skip
+]
 
 ALL_BY_HAND = [(SPEC, *row) for row in BY_HAND] + [(V3, *row) for row in BY_HAND_V3]
 
@@ -244,7 +325,7 @@ def test_a_stream_is_cut_into_whole_frames(
         ("server", "44 0009 0000000000000007 04", "body", "reason", "not a known drop"),
         ("server", "45 0009 0000000000000007 0d", "body", "code", "not a known error"),
     ],
-)  # fmt: skip
+)
 def test_each_refusal_says_where_and_why(
     direction: str, wire: str, layer: str, field: str, why: str
 ) -> None:

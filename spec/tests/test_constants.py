@@ -70,12 +70,12 @@ def test_go(tmp_path: Path) -> None:
     shutil.copy(PATHS["go"], tmp_path)
     (tmp_path / "go.mod").write_text("module example.com/ticketing\n\ngo 1.21\n")
     (tmp_path / "values_test.go").write_text(
-        "package wire\n\nimport \"testing\"\n\nfunc TestValues(t *testing.T) {\n"
+        'package wire\n\nimport "testing"\n\nfunc TestValues(t *testing.T) {\n'
         "\tif WaitMsForever != 4294967295 || OpAcquire != 'A' || GreetingMagic != \"TICKET\" ||\n"
         "\t\tclientBodyBounds[OpAcquire].high != 144 ||\n"
         '\t\tErrors[ErrorTakenOver].Name != "taken_over" {\n'
         '\t\tt.Fatal("wrong value")\n\t}\n}\n'
-    )  # fmt: skip
+    )
     run([go, "vet", "."], tmp_path)
     run([go, "test", "."], tmp_path)
     assert run([tool("gofmt"), "-l", str(PATHS["go"])], tmp_path) == ""

@@ -18,13 +18,13 @@ BREAKING = {
     "an op": 'op = "X"\nname = "extend"|op = "Y"\nname = "extend"',
     "a limit": '"key_bytes_max", value = 128|"key_bytes_max", value = 120',
     "an error's code": "code = 11|code = 13",
-    "an error that closes": "closes = false, retry = \"none\"|closes = true, retry = \"none\"",
+    "an error that closes": 'closes = false, retry = "none"|closes = true, retry = "none"',
     "a hashed text": "TICKETING/NONCE|TICKETING/nonce",
     "a hash": '"seed:16", "connection:u64"|"connection:u64", "seed:16"',
     "a new value of a closed set": '{ value = 3, name = "other_client"|{ value = 4, name = "x", '
     'about = "new" },\n  { value = 3, name = "other_client"',
     "a name": 'name = "waited_ms"|name = "wait_ms"',
-}  # fmt: skip
+}
 HARMLESS = {
     "a sentence": 'about = "Asks for a key."|about = "Asks for one key."',
     "a timer": '"drain_timeout_ms", value = 10000|"drain_timeout_ms", value = 9000',

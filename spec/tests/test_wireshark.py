@@ -70,8 +70,10 @@ def test_every_valid_vector_of_version_5(dissect: Dissect, size: int) -> None:
     segments += [("server", p) for p in _pieces(b"".join(v.wire or b"" for v in servers), size)]
     fields = ["tcp.srcport", "ticketing.op", "ticketing.request_id"]
     rows = dissect(segments, [*fields, "_ws.expert.message"], 5225)
-    found = {port: [op for r in rows if r["tcp.srcport"] == [port] for op in r["ticketing.op"]]
-             for port in ("40000", "5225")}  # fmt: skip
+    found = {
+        port: [op for r in rows if r["tcp.srcport"] == [port] for op in r["ticketing.op"]]
+        for port in ("40000", "5225")
+    }
     assert found["40000"] == [_op(spec, v) for v in clients]
     assert found["5225"] == [_op(spec, v) for v in servers]
     ids = [i for r in rows for i in r["ticketing.request_id"]]

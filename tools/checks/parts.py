@@ -42,9 +42,13 @@ def each(flag: str, values: Iterable[str]) -> str:
 
 
 def run(
-    name: str, *lines: str, needs: str = "", imports: str = "", slots: int = 1,
+    name: str,
+    *lines: str,
+    needs: str = "",
+    imports: str = "",
+    slots: int = 1,
     has_tests: bool = False,
-) -> Part:  # fmt: skip
+) -> Part:
     """Return a part that is skipped without the program `needs`. `imports` is a folder."""
     variables = {"PYTHONPATH": imports} if imports else {}
     commands, missing = [*map(command, lines)], needs and lacks(needs)

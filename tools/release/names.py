@@ -21,9 +21,18 @@ from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import ServerThread, make_certificates
 
 ROUTES = (
-    "/", "/metrics", "/healthz", "/readyz", "/status", "/console/overview", "/console/keys",
-    "/console/key", "/console/release", "/console/transfer", "/console/drain",
-)  # fmt: skip
+    "/",
+    "/metrics",
+    "/healthz",
+    "/readyz",
+    "/status",
+    "/console/overview",
+    "/console/keys",
+    "/console/key",
+    "/console/release",
+    "/console/transfer",
+    "/console/drain",
+)
 """The released routes. A GET never triggers an action."""
 
 

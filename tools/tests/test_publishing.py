@@ -17,9 +17,16 @@ from tools.release.version import current
 
 VERSION = current()
 BUILT = [
-    "python/ticketing_client-1.whl", "python/ticketing_server-1.whl", "table/a.whl", "table/b.whl",
-    "javascript/a.tgz", "ruby/a.gem", "csharp/a.nupkg", "csharp/b.nupkg", "images/amd64.tar",
-]  # fmt: skip
+    "python/ticketing_client-1.whl",
+    "python/ticketing_server-1.whl",
+    "table/a.whl",
+    "table/b.whl",
+    "javascript/a.tgz",
+    "ruby/a.gem",
+    "csharp/a.nupkg",
+    "csharp/b.nupkg",
+    "images/amd64.tar",
+]
 UPLOADS = {
     "python": {"ticketing_client-1.whl"},
     "server": {"ticketing_server-1.whl"},

@@ -86,9 +86,10 @@ class Run:
     def keeper(self) -> int:
         """The PID of the process that holds the ticket."""
         (found,) = (
-            pid for pid, parent, _ in processes() if parent == self.process.pid != pid
-            and pid != self.command
-        )  # fmt: skip
+            pid
+            for pid, parent, _ in processes()
+            if parent == self.process.pid != pid and pid != self.command
+        )
         return found
 
     def end(self) -> tuple[int, str]:

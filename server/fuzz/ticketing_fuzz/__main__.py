@@ -58,17 +58,27 @@ def fuzz(target: Target, seconds: int) -> str:
         for data in chain(target.seeds(), regressions(target)):
             (Path(seeds) / sha256(data).hexdigest()).write_bytes(data)
         options = (
-            f"-max_total_time={seconds}", f"-timeout={INPUT_SECONDS_MAX}",
-            f"-report_slow_units={INPUT_SECONDS_MAX}", f"-seed={SEED}",
-            f"-rss_limit_mb={MEMORY_MIB_MAX}", f"-max_len={INPUT_BYTES_MAX}",
-            f"-artifact_prefix={found}", "-print_final_stats=1", str(corpus), seeds,
-        )  # fmt: skip
+            f"-max_total_time={seconds}",
+            f"-timeout={INPUT_SECONDS_MAX}",
+            f"-report_slow_units={INPUT_SECONDS_MAX}",
+            f"-seed={SEED}",
+            f"-rss_limit_mb={MEMORY_MIB_MAX}",
+            f"-max_len={INPUT_BYTES_MAX}",
+            f"-artifact_prefix={found}",
+            "-print_final_stats=1",
+            str(corpus),
+            seeds,
+        )
         try:
             done = subprocess.run(
                 [sys.executable, "-m", "ticketing_fuzz.one", target.name, *options],
-                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
-                timeout=seconds + _START_SECONDS, check=False,
-            )  # fmt: skip
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                errors="replace",
+                timeout=seconds + _START_SECONDS,
+                check=False,
+            )
         except subprocess.TimeoutExpired:
             return f"did not end within {seconds + _START_SECONDS} s"
     runs, memory = (

@@ -93,11 +93,16 @@ def _read(entry: dict[str, Any]) -> Bug:
         patches += (Patch(entry["module"], entry["find"], entry["replace"]),)
     head = {"id": entry["id"], "about": entry["about"], "seeds": entry.get("seeds", 0)}
     bug = Bug(
-        **head, first=entry.get("first", 0), patches=patches, breaks=entry.get("breaks", ""),
+        **head,
+        first=entry.get("first", 0),
+        patches=patches,
+        breaks=entry.get("breaks", ""),
         rust=_read(head | entry["rust"]) if "rust" in entry else None,
-        not_in_rust=entry.get("not_in_rust", ""), model=entry.get("model", ""),
-        check=entry.get("check", ""), harmless=entry.get("harmless", ""),
-    )  # fmt: skip
+        not_in_rust=entry.get("not_in_rust", ""),
+        model=entry.get("model", ""),
+        check=entry.get("check", ""),
+        harmless=entry.get("harmless", ""),
+    )
     if bool(bug.check) + bool(bug.harmless) != bool(bug.model):
         raise ValueError(f"{bug.id}: `model` goes with either `check` or `harmless`")
     if not (0 if bug.model else 1) <= bug.seeds <= SEEDS_MAX or not patches:
@@ -191,8 +196,11 @@ def find(bug: Bug, mode: str = PYTHON) -> tuple[bool, str]:
     try:
         done = subprocess.run(
             [sys.executable, "-m", "ticketing_sim.bugs", bug.id, mode],
-            capture_output=True, text=True, timeout=_TIMEOUT_S, check=False,
-        )  # fmt: skip
+            capture_output=True,
+            text=True,
+            timeout=_TIMEOUT_S,
+            check=False,
+        )
     except subprocess.TimeoutExpired:
         return False, f"no end within {_TIMEOUT_S} s"
     output = done.stdout.strip() or done.stderr.strip() or f"exit {done.returncode}"

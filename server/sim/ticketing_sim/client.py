@@ -37,9 +37,12 @@ class Call:
     """A client API call, which must produce exactly one result."""
 
     def __init__(
-        self, client: SimClient, name: str, then: Callable[[Any, TicketingError | None], None],
+        self,
+        client: SimClient,
+        name: str,
+        then: Callable[[Any, TicketingError | None], None],
         keys: Sequence[bytes] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`keys` are the keys that the call concerns, unless the client already holds them."""
         self.name = name
         self._keys = keys
@@ -84,19 +87,30 @@ class SimClient(Process):
     """
 
     def __init__(
-        self, world: World, name: str, clock: Clock, random: Random, endpoints: list[Endpoint],
-        reply_timeout_ms: int | None = None, secret: NamedSecret | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        world: World,
+        name: str,
+        clock: Clock,
+        random: Random,
+        endpoints: list[Endpoint],
+        reply_timeout_ms: int | None = None,
+        secret: NamedSecret | None = None,
+    ) -> None:
         super().__init__(name, world.schedule, clock, random)
         self.world = world
         self.random = random
         _, value, self.prefix = secret or world.secrets[0]
         self.client_id = random.getrandbits(64)
         settings = CoreSettings(
-            tuple(endpoints), self.client_id, random.randbytes(16), f"{name};python/0".encode(),
-            secret=value, fingerprint=world.fingerprint, connect_for_ms=_CONNECT_FOR_MS,
+            tuple(endpoints),
+            self.client_id,
+            random.randbytes(16),
+            f"{name};python/0".encode(),
+            secret=value,
+            fingerprint=world.fingerprint,
+            connect_for_ms=_CONNECT_FOR_MS,
             reply_timeout_ms=reply_timeout_ms or random.choice((1_500, 4_000, 10_000)),
-        )  # fmt: skip
+        )
         self.core = ClientCore(settings)
         self.open_calls: dict[int, Call] = {}
         self.wires: dict[int, Wire] = {}

@@ -31,17 +31,29 @@ class ClusterFaults(Faults):
     def _set_kinds(self) -> None:
         super()._set_kinds()
         self._kinds += [
-            (self.crash_node, 6), (self.hang_sync, 3), (self.slow_disk, 2), (self.fail_disk, 1),
-            (self.fill_disk, 2), (self.jump_wall_clock, 1), (self.make_snapshot, 4),
-            (self.change_settings, 3), (self.force_release, 3), (self.damage_disk, 1),
-            (self.stop_node, 2), (self.slow_all_disks, 1),
-        ]  # fmt: skip
+            (self.crash_node, 6),
+            (self.hang_sync, 3),
+            (self.slow_disk, 2),
+            (self.fail_disk, 1),
+            (self.fill_disk, 2),
+            (self.jump_wall_clock, 1),
+            (self.make_snapshot, 4),
+            (self.change_settings, 3),
+            (self.force_release, 3),
+            (self.damage_disk, 1),
+            (self.stop_node, 2),
+            (self.slow_all_disks, 1),
+        ]
         if self.cluster.size > 1:
             self._kinds += [
-                (self.part_nodes, 8), (self.transfer, 4), (self.wipe_node, 2),
-                (self.lose_messages, 3), (self.crash_all, 1), (self.differ_in_versions, 1),
+                (self.part_nodes, 8),
+                (self.transfer, 4),
+                (self.wipe_node, 2),
+                (self.lose_messages, 3),
+                (self.crash_all, 1),
+                (self.differ_in_versions, 1),
                 (self.slow_all_links, 1),
-            ]  # fmt: skip
+            ]
         if self.cluster.began_old and not self.world.is_plain:
             self._kinds.append((self.upgrade_node, 3 + 2 * self.cluster.size))
 

@@ -56,9 +56,14 @@ class ClusterHost(Host):
     _program: Program
 
     def __init__(
-        self, cluster: Cluster, slot: int, clock: Clock, random: Random, limits: Limits,
+        self,
+        cluster: Cluster,
+        slot: int,
+        clock: Clock,
+        random: Random,
+        limits: Limits,
         failover_grace_ms: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(cluster.world, f"n{slot}", clock, random)
         self.cluster = cluster
         self.history = cluster.history
@@ -130,12 +135,16 @@ class ClusterHost(Host):
     def _begin(self, opened: Opened) -> None:
         cluster, cluster_id = self.cluster, opened.identity.cluster_id
         settings = NodeSettings(
-            slot=self.slot, slots=cluster.size, node_id=self.node_id, cluster_id=cluster_id,
+            slot=self.slot,
+            slots=cluster.size,
+            node_id=self.node_id,
+            cluster_id=cluster_id,
             is_durable_alone=cluster.size == 1,
             addresses=tuple(b"n%d:%d" % (slot, PORT) for slot in range(cluster.size)),
-            failover_grace_ms=self.failover_grace_ms, table_version=cluster.releases[self.slot],
+            failover_grace_ms=self.failover_grace_ms,
+            table_version=cluster.releases[self.slot],
             restart_grace_ms=self.restart_grace_ms,
-        )  # fmt: skip
+        )
         if settings.table_version > 1:
             cluster.upgraded.add(self.node_id)
         self.is_alive = True

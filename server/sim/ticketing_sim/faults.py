@@ -38,10 +38,16 @@ class Faults:
 
     def _set_kinds(self) -> None:
         self._kinds = [
-            (self.cut_stream, 4), (self.crash_client, 2), (self.suspend_client, 4),
-            (self.stuff_client, 2), (self.part_clients, 4), (self.suspend_host, 4),
-            (self.crash_host, 1), (self.change_network, 3), (self.disturb_old_client, 2),
-        ]  # fmt: skip
+            (self.cut_stream, 4),
+            (self.crash_client, 2),
+            (self.suspend_client, 4),
+            (self.stuff_client, 2),
+            (self.part_clients, 4),
+            (self.suspend_host, 4),
+            (self.crash_host, 1),
+            (self.change_network, 3),
+            (self.disturb_old_client, 2),
+        ]
 
     def begin(self) -> None:
         """Schedule the first fault."""

@@ -75,11 +75,15 @@ class Job:
         self._call = Call(client, f"acquire {wanted}", self._acquired, wanted)
         now_ns = client.clock.now_ns()
         self._request = client.core.acquire(
-            wanted, lease=random.choice(LEASES_S), auto_extend=random.random() < 0.4,
+            wanted,
+            lease=random.choice(LEASES_S),
+            auto_extend=random.random() < 0.4,
             wait_timeout=random.choice(WAITS_S) if waits else None,
-            waiter=self._call, now_ns=now_ns,
-            limit=None if is_reader or self.limit == 1 else self.limit, shared=is_reader,
-        )  # fmt: skip
+            waiter=self._call,
+            now_ns=now_ns,
+            limit=None if is_reader or self.limit == 1 else self.limit,
+            shared=is_reader,
+        )
         self.world.count("acquire")
         if random.random() < 0.1:
             client.later(random.randrange(800 * MS), "give up", self._give_up)

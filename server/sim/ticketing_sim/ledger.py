@@ -27,10 +27,17 @@ from ticketing_sim.table_view import view
 
 _CONFIRMING = frozenset(
     (
-        c.REPLY_GRANTED, c.REPLY_TIMED_OUT, c.REPLY_OVERLOADED, c.REPLY_RELEASED, c.REPLY_NOT_HELD,
-        c.REPLY_EXTENDED, c.REPLY_CANCELLED, c.REPLY_DROPPED, c.REPLY_HOLDERS,
+        c.REPLY_GRANTED,
+        c.REPLY_TIMED_OUT,
+        c.REPLY_OVERLOADED,
+        c.REPLY_RELEASED,
+        c.REPLY_NOT_HELD,
+        c.REPLY_EXTENDED,
+        c.REPLY_CANCELLED,
+        c.REPLY_DROPPED,
+        c.REPLY_HOLDERS,
     )
-)  # fmt: skip
+)
 
 
 class History(NamedTuple):

@@ -86,9 +86,14 @@ class LockstepRaft(Raft):
     """A Raft core that raises `Difference` as soon as the Rust core would act differently."""
 
     def __init__(
-        self, node_id: int, restored: Restored, entropy: Iterator[int], now_ns: int,
-        timing: Timing | None = None, windows: Windows | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        node_id: int,
+        restored: Restored,
+        entropy: Iterator[int],
+        now_ns: int,
+        timing: Timing | None = None,
+        windows: Windows | None = None,
+    ) -> None:
         self._draws = _Draws()
         self._is_in_call = False
         """Whether a call comes from the core itself, in which case Rust makes it too."""

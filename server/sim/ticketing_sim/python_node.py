@@ -33,10 +33,18 @@ class PythonNode(ClusterNode):
 
     def __init__(self, host: ClusterHost, settings: NodeSettings, opened: Opened) -> None:
         super().__init__(
-            settings._replace(succession=stored_succession(opened)), opened.restored,
-            opened.snapshot_file, host.entropy(), host.clock.wall_ms, {3: SessionV3, 4: Session},
-            host.clock.now_ns(), TIMING, WINDOWS, host.policy, table_type=host.world.draw_table(),
-        )  # fmt: skip
+            settings._replace(succession=stored_succession(opened)),
+            opened.restored,
+            opened.snapshot_file,
+            host.entropy(),
+            host.clock.wall_ms,
+            {3: SessionV3, 4: Session},
+            host.clock.now_ns(),
+            TIMING,
+            WINDOWS,
+            host.policy,
+            table_type=host.world.draw_table(),
+        )
         self._host = host
         self._interpreter = Interpreter(host)
 

@@ -43,9 +43,13 @@ class RustNode(ticketing_rust_node.Node):
         host.world.count("start with the Rust node")
         store = cast(ticketing_rust_node.Store, opened.store)
         node = cls(
-            settings._replace(succession=store.stored_succession()), store, host.entropy(),
-            host.clock.now_ns(), (TIMING, WINDOWS, host.policy), host.random.choice(_CACHED_BYTES),
-        )  # fmt: skip
+            settings._replace(succession=store.stored_succession()),
+            store,
+            host.entropy(),
+            host.clock.now_ns(),
+            (TIMING, WINDOWS, host.policy),
+            host.random.choice(_CACHED_BYTES),
+        )
         node.host, node._store = host, store
         return node
 
@@ -190,6 +194,9 @@ def _open_store(directory: Directory, entropy: Iterator[int], sizes: Sizes) -> O
 
 
 NATIVE = Program(
-    ticketing_rust_node.refuse_if_stopped, _open_store, ticketing_rust_node.write_replaced,
-    ticketing_rust_node.write_stop_file, RustNode.start,
-)  # fmt: skip
+    ticketing_rust_node.refuse_if_stopped,
+    _open_store,
+    ticketing_rust_node.write_replaced,
+    ticketing_rust_node.write_stop_file,
+    RustNode.start,
+)

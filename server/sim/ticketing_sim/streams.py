@@ -71,9 +71,14 @@ class Stream:
             )
         elif retries:
             network.schedule.after(
-                _RESET_RETRY_NS, f"reset again {source}>{target}", self._tell, by, other, reason,
+                _RESET_RETRY_NS,
+                f"reset again {source}>{target}",
+                self._tell,
+                by,
+                other,
+                reason,
                 retries - 1,
-            )  # fmt: skip
+            )
 
     def _deliver_reset(self, other: End, reason: str) -> None:
         if other.process.life == self._lives[id(other)]:
@@ -101,9 +106,15 @@ class Switchboard:
         """
         network, life = self.network, client.process.life
         network.schedule.after(
-            network.delay(client.process.name, host), f"dial {client.process.name}>{host}",
-            self._arrive, client, life, host, port, made,
-        )  # fmt: skip
+            network.delay(client.process.name, host),
+            f"dial {client.process.name}>{host}",
+            self._arrive,
+            client,
+            life,
+            host,
+            port,
+            made,
+        )
 
     def _arrive(self, client: End, life: int, host: str, port: int, made: Dialled) -> None:
         here, network = client.process.name, self.network

@@ -108,9 +108,13 @@ def view(table: LockTable) -> View:
     ]
     waiters.sort()
     return View(
-        tickets, holders, {waiter.joined: waiter for waiter in waiters}, table.next_token,
-        table._grace_until is None, frozenset(table.pending),
-    )  # fmt: skip
+        tickets,
+        holders,
+        {waiter.joined: waiter for waiter in waiters},
+        table.next_token,
+        table._grace_until is None,
+        frozenset(table.pending),
+    )
 
 
 def _state(table: LockTable, waiter: Waiter) -> str:

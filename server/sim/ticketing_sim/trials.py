@@ -172,9 +172,13 @@ class Trials:
     ) -> HeldTicket:
         def ask(call: Call, now_ns: int) -> object:
             return self.client.core.acquire(
-                list(keys), lease=lease_s, auto_extend=True, wait_timeout=None, waiter=call,
+                list(keys),
+                lease=lease_s,
+                auto_extend=True,
+                wait_timeout=None,
+                waiter=call,
                 now_ns=now_ns,
-            )  # fmt: skip
+            )
 
         ticket: HeldTicket = self._call(f"acquire {keys[0]!r}", ask, within_ns)
         self.client.begin_belief(ticket, is_adopted=False)

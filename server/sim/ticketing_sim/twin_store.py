@@ -179,9 +179,12 @@ class TwinStore(Store):
 
     @classmethod
     def open(
-        cls, directory: Directory, entropy: Iterator[int], sizes: Sizes = DEFAULT_SIZES,
+        cls,
+        directory: Directory,
+        entropy: Iterator[int],
+        sizes: Sizes = DEFAULT_SIZES,
         check: Callable[[Restored, bytes | None], None] = lambda restored, file: None,
-    ) -> Opened:  # fmt: skip
+    ) -> Opened:
         """Open both stores. They must recover the same state, or refuse with the same message."""
         twins, (numbers, again) = Twins(directory), tee(entropy)
         ours, theirs = twins.run(

@@ -134,10 +134,12 @@ class World:
             return ClusterFaults(self, self.cluster)
         random = self.random
         limits = Limits(
-            reattach_grace_ms=random.choice((500, 2_000, 5_000)), restart_grace_ms=6_100,
-            keepalive_s=random.choice((1, 1, 2)), waiters_per_key=random.choice((3, 100)),
+            reattach_grace_ms=random.choice((500, 2_000, 5_000)),
+            restart_grace_ms=6_100,
+            keepalive_s=random.choice((1, 1, 2)),
+            waiters_per_key=random.choice((3, 100)),
             unsent_bytes=random.choice((64, 1 << 20)),
-        )  # fmt: skip
+        )
         clock = Clock(self.schedule, self.stream("clock n0"))
         self.hosts.append(StandaloneHost(self, "n0", clock, self.stream("n0"), limits))
         return Faults(self)

@@ -33,9 +33,14 @@ if TYPE_CHECKING:
 
 _Keys = TypeVar("_Keys", str, tuple[Secret, ...])
 _WHAT = {
-    "secret-file": "secrets", "admin-secret-file": "admin", "admin-tls": "admin", "tls": "tls",
-    "http-token-file": "token", "cluster-secret-file": "peers", "peer-tls": "peers",
-}  # fmt: skip
+    "secret-file": "secrets",
+    "admin-secret-file": "admin",
+    "admin-tls": "admin",
+    "tls": "tls",
+    "http-token-file": "token",
+    "cluster-secret-file": "peers",
+    "peer-tls": "peers",
+}
 """The log's field `what` for each value of the metric's label `file`."""
 
 
@@ -61,9 +66,13 @@ class Reloader:
         named: dict[str, SecretFile[str] | SecretFile[tuple[Secret, ...]] | CertificateFiles] = {}
 
         def secret_file(
-            name: str, opens: str, path: Path | None, read: Callable[[Path], _Keys], in_use: _Keys,
+            name: str,
+            opens: str,
+            path: Path | None,
+            read: Callable[[Path], _Keys],
+            in_use: _Keys,
             use: Callable[[_Keys], None],
-        ) -> None:  # fmt: skip
+        ) -> None:
             if path is not None:
                 read, use = access_files.guarded(opens, read, use)
                 named[name] = SecretFile(path, read, in_use, use, partial(failed, name))
@@ -85,22 +94,34 @@ class Reloader:
             named[name] = CertificateFiles(files.changed, reload, partial(failed, name))
 
         secret_file(
-            "admin-secret-file", ADMINISTRATION, settings.admin_secret_file, read_admin_secret_file,
-            settings.admin_secrets, self._use_admin_secrets,
-        )  # fmt: skip
+            "admin-secret-file",
+            ADMINISTRATION,
+            settings.admin_secret_file,
+            read_admin_secret_file,
+            settings.admin_secrets,
+            self._use_admin_secrets,
+        )
         secret_file(
-            "http-token-file", PAGES, settings.http_token_file, read_token_file,
-            settings.http_token, self._use_token,
-        )  # fmt: skip
+            "http-token-file",
+            PAGES,
+            settings.http_token_file,
+            read_token_file,
+            settings.http_token,
+            self._use_token,
+        )
         if (tls := self.tls) is not None:
             certificates("tls", tls, lambda: self.server.replace_tls(tls.reload()))
         if (admin := self.admin) is not None and admin.tls is not None:
             certificates("admin-tls", admin.tls, admin.tls.reload)
         if (keyring := self.keyring) is not None and (cluster := settings.cluster) is not None:
             secret_file(
-                "cluster-secret-file", PEER_PORT, cluster.secret_file, read_secret_file,
-                cluster.secrets, partial(self._use_cluster_secrets, keyring),
-            )  # fmt: skip
+                "cluster-secret-file",
+                PEER_PORT,
+                cluster.secret_file,
+                read_secret_file,
+                cluster.secrets,
+                partial(self._use_cluster_secrets, keyring),
+            )
             if cluster.tls is not None:
                 certificates("peer-tls", keyring, partial(self._reload_peer_tls, keyring))
         self._note_expiry()

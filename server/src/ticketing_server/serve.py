@@ -119,9 +119,16 @@ class Service:
         self._http = HttpServer(self._pages)
         self._http_sockets: list[socket.socket] = []
         self._watched = Reloader(
-            log, self.state, self.server, self.tls, self._pages, self._console_actions, self.admin,
-            self._keyring, self.driver,
-        ).watchers(settings)  # fmt: skip
+            log,
+            self.state,
+            self.server,
+            self.tls,
+            self._pages,
+            self._console_actions,
+            self.admin,
+            self._keyring,
+            self.driver,
+        ).watchers(settings)
         self._http_listeners: list[asyncio.Server] = []
         self._peer_sockets: list[socket.socket] = []
         self._tasks: list[asyncio.Task[None]] = []

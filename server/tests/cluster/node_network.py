@@ -103,13 +103,24 @@ class Host:
         self.starts += 1
         self.node = ClusterNode(
             NodeSettings(
-                self.slot, network.size, self.node_id, b"", network.size == 1,
-                network.addresses, 5000, 1 if self.slot in network.old else TABLE_VERSION,
+                self.slot,
+                network.size,
+                self.node_id,
+                b"",
+                network.size == 1,
+                network.addresses,
+                5000,
+                1 if self.slot in network.old else TABLE_VERSION,
             ),
-            self.disk.restored(), self.disk.file, numbers(self.node_id * 1000 + self.starts),
-            lambda: WALL_MS, {3: SessionV3, 4: Session}, network.now, policy=network.policy,
+            self.disk.restored(),
+            self.disk.file,
+            numbers(self.node_id * 1000 + self.starts),
+            lambda: WALL_MS,
+            {3: SessionV3, 4: Session},
+            network.now,
+            policy=network.policy,
             table_type=TABLES[(self.slot + self.starts) % len(TABLES)],
-        )  # fmt: skip
+        )
         self.node.serving.configure(network.limits, (Named("test", SECRET),), network.now)
         self.unsynced.clear()
         self.interpreter = Interpreter(self)
@@ -261,9 +272,12 @@ class Network:
     """A simulated cluster of hosts, indexed by slot and driven by `settle` and `run`."""
 
     def __init__(
-        self, size: int, limits: Limits | None = None, policy: SnapshotPolicy | None = None,
+        self,
+        size: int,
+        limits: Limits | None = None,
+        policy: SnapshotPolicy | None = None,
         old: Iterable[int] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.size = size
         self.old = set(old)
         """The slot numbers of nodes that support only table version 1 from their next start."""
@@ -437,9 +451,11 @@ class Network:
 
 
 def founded(
-    size: int = 3, limits: Limits | None = None, policy: SnapshotPolicy | None = None,
+    size: int = 3,
+    limits: Limits | None = None,
+    policy: SnapshotPolicy | None = None,
     old: Iterable[int] = (),
-) -> Network:  # fmt: skip
+) -> Network:
     """Return a cluster that has elected a leader and then run for several seconds."""
     network = Network(size, limits, policy, old)
     network.connect()

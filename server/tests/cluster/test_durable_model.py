@@ -159,9 +159,19 @@ class Both:
         wait_ms = draw.choice((0, 100, 1500, FOREVER))
         lease_ms = draw.choice((1, 700, 3000, 60_000, 60_001))
         name = draw.choice(
-            ("acquire", "acquire", "acquire", "acquire_set", "release", "release", "extend",
-             "cancel", "ping", "bad")
-        )  # fmt: skip
+            (
+                "acquire",
+                "acquire",
+                "acquire",
+                "acquire_set",
+                "release",
+                "release",
+                "extend",
+                "cancel",
+                "ping",
+                "bad",
+            )
+        )
         request_id = self.next_request if draw.random() < 0.9 else max(1, self.next_request - 3)
         fields = {"request_id": request_id, "key": draw.choice(KEYS)}
         if name == "acquire":

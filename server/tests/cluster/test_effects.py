@@ -45,10 +45,20 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
     save = Save(1, None, snapshot(9), ())
     interpreter.carry_out(
         NodeEffects(
-            save, (ONE, install), (TWO,), 1, b"installed", 8, Compacted(snapshot(5), b"own"), 4,
-            ((6, "old"),), Stop("copied", "file"), met_cluster=b"met", succession=NO_SUCCESSION,
+            save,
+            (ONE, install),
+            (TWO,),
+            1,
+            b"installed",
+            8,
+            Compacted(snapshot(5), b"own"),
+            4,
+            ((6, "old"),),
+            Stop("copied", "file"),
+            met_cluster=b"met",
+            succession=NO_SUCCESSION,
         )
-    )  # fmt: skip
+    )
     assert io.take() == [
         ("disconnect", 6, "old"),
         ("store_cluster_id", b"met"),

@@ -94,9 +94,14 @@ def test_a_crowd_that_struggles_after_a_failover_is_not_relayed() -> None:
 
 @pytest.mark.parametrize(
     ("clients", "limit", "failed_ms_ago", "expected"),
-    [(0, 30, None, 10), (24, 30, None, 3), (0, LIMIT, None, 256),
-     (0, LIMIT, 500, 0), (0, LIMIT, 600, 100)],
-)  # fmt: skip
+    [
+        (0, 30, None, 10),
+        (24, 30, None, 3),
+        (0, LIMIT, None, 256),
+        (0, LIMIT, 500, 0),
+        (0, LIMIT, 600, 100),
+    ],
+)
 def test_relays_and_dials_are_limited(
     clients: int, limit: int, failed_ms_ago: int | None, expected: int
 ) -> None:

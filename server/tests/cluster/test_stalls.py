@@ -199,9 +199,14 @@ def take_over(attack: Attack) -> None:
 
 
 ATTACKS = (
-    flood, sets_that_wait, leave_with_many_sets, leases_end_together, releases_that_grant_sets,
-    cancels_of_many_waiters, take_over,
-)  # fmt: skip
+    flood,
+    sets_that_wait,
+    leave_with_many_sets,
+    leases_end_together,
+    releases_that_grant_sets,
+    cancels_of_many_waiters,
+    take_over,
+)
 _run_turn = Interpreter.run_turn
 
 

@@ -194,10 +194,16 @@ def waits_while_metrics_are_read(attack: Attack) -> None:
 
 
 ATTACKS = (
-    flood, one_request_id, leave_with_many_sets, leases_end_together, waits_end_together,
-    cancels_of_many_sets, releases_that_grant_sets, restart_grace_ends,
+    flood,
+    one_request_id,
+    leave_with_many_sets,
+    leases_end_together,
+    waits_end_together,
+    cancels_of_many_sets,
+    releases_that_grant_sets,
+    restart_grace_ends,
     waits_while_metrics_are_read,
-)  # fmt: skip
+)
 
 
 @pytest.mark.parametrize("strike", ATTACKS, ids=lambda strike: strike.__name__)

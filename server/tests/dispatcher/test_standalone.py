@@ -196,8 +196,9 @@ def test_lease_bounds() -> None:
     assert driver.dispatcher.counters().errors == {c.ERROR_LEASE_TOO_LONG: 2}
     for lease in (bytes(4), b"\xff" * 4):
         client = driver.connect(int(lease[0]) + 7)
-        good = encode(SPEC, "client", "acquire",
-                      {"request_id": 8, "wait_ms": 0, "lease_ms": 1, "key": b"z"})  # fmt: skip
+        good = encode(
+            SPEC, "client", "acquire", {"request_id": 8, "wait_ms": 0, "lease_ms": 1, "key": b"z"}
+        )
         bad = good[:15] + lease + good[19:]
         driver.feed(client, good.replace(b"z", b"y") + bad + good)
         (granted, _), (name, fields) = client.take()

@@ -278,9 +278,11 @@ def test_a_node_warns_when_a_clock_jumps_away_from_its_own(
 @SPOILS
 @pytest.mark.parametrize("needs_a_process", [False, True])
 def test_a_backup_is_whole_although_the_stored_file_is_bad(
-    spoil: Callable[[Path], None], needs_a_process: bool, tmp_path: Path,
+    spoil: Callable[[Path], None],
+    needs_a_process: bool,
+    tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-) -> None:  # fmt: skip
+) -> None:
     policy = SnapshotPolicy(copy_cost=-1)
     monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
     folder = tmp_path / "data"

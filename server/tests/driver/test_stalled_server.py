@@ -152,9 +152,11 @@ def test_a_server_that_does_not_read_closes_only_the_silent_clients(
     async def body() -> None:
         reads, serving = True, Serving()
         serving.server = server = listener.Server(
-            Settings(listen=LOCAL), after_turn=lambda: reads, tls=tls,
+            Settings(listen=LOCAL),
+            after_turn=lambda: reads,
+            tls=tls,
             on_event=serving.events.append,
-        )  # fmt: skip
+        )
         async with serving:
             pinging, silent = [await connect(serving, client, **options) for client in (1, 2)]
             greeted = Client(*await asyncio.open_connection("127.0.0.1", serving.port, **options))

@@ -123,10 +123,11 @@ def hello_of(opening: Values, card: Values) -> Hello:
         card = card | {"protection": getattr(formats, f"PROTECTION_{card['protection'].upper()}")}
     return Hello(
         channel=getattr(formats, f"CHANNEL_{opening['channel'].upper()}"),
-        pair=opening["pair"], nonce=opening["nonce"],
+        pair=opening["pair"],
+        nonce=opening["nonce"],
         table_versions=(card["min_table_version"], card["max_table_version"]),
         **{name: value for name, value in card.items() if name in Hello._fields} | {"extras": more},
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.parametrize("side", [0, 1], ids=["dialer", "listener"])

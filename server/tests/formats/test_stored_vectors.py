@@ -88,10 +88,16 @@ def test_a_log_is_written() -> None:
                 else:
                     encoder.mark(*record)
             header = records.Header(
-                log_id=log_id, segment=segment, group=position.group + 1,
-                last_index=group["last_index"], offset=len(written), previous_end=position.end,
-                chain=position.chain, length=encoder.length, segment_bytes=len(data),
-            )  # fmt: skip
+                log_id=log_id,
+                segment=segment,
+                group=position.group + 1,
+                last_index=group["last_index"],
+                offset=len(written),
+                previous_end=position.end,
+                chain=position.chain,
+                length=encoder.length,
+                segment_bytes=len(data),
+            )
             written += records.encode_group(header, encoder.parts)
             position = wal.Position(segment, header.end, header.group, encoder.chain)
         if fields["is_closed"]:
@@ -171,18 +177,29 @@ def test_image(name: str, table_type: type[Table]) -> None:
     assert table.grants_held_until == stored["pause_end"]
     for it in stored["tickets"]:
         assert table.ticket(it["keys"][0], it["token"]) == (
-            it["token"], tuple(it["keys"]), as_id(it["owner"]), as_id(it["client_id"]), it["began"],
-            max(it["lease_end"], stored["lease_floor"]), it.get("limit", 1), b"",
-        )  # fmt: skip
+            it["token"],
+            tuple(it["keys"]),
+            as_id(it["owner"]),
+            as_id(it["client_id"]),
+            it["began"],
+            max(it["lease_end"], stored["lease_floor"]),
+            it.get("limit", 1),
+            b"",
+        )
     states = {0: "detached", stored["term"]: "attached"}
     assert [waiter for step in table.scan_waiters(100) for waiter in step] == [
         (
-            it["joined"], tuple(it["keys"]), as_id(it["client_id"]),
-            states.get(it["term"], "held_back"), it["connection"] or None, it["arrived"],
-            it["wait_end"] or None, it.get("limit", 1),
+            it["joined"],
+            tuple(it["keys"]),
+            as_id(it["client_id"]),
+            states.get(it["term"], "held_back"),
+            it["connection"] or None,
+            it["arrived"],
+            it["wait_end"] or None,
+            it.get("limit", 1),
         )
         for it in stored["waiters"]
-    ]  # fmt: skip
+    ]
 
 
 def test_the_image_and_checksum_after_the_vectors_entries(table_type: type[Table]) -> None:

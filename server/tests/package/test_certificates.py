@@ -68,8 +68,10 @@ def test_every_host_is_in_the_certificate_and_in_the_url(folder: Path) -> None:
     advice = certificates.run([str(folder), "--host", "a.example,::1", "--host", "*.b.example"])
     found = ssl._ssl._test_decode_cert(str(folder / "server.pem"))["subjectAltName"]
     assert found == (
-        ("DNS", "a.example"), ("IP Address", "0:0:0:0:0:0:0:1"), ("DNS", "*.b.example"),
-    )  # fmt: skip
+        ("DNS", "a.example"),
+        ("IP Address", "0:0:0:0:0:0:0:1"),
+        ("DNS", "*.b.example"),
+    )
     assert "TICKETING_URL=ticketings://a.example:5225,[::1]:5225 " in advice
 
 
@@ -102,8 +104,10 @@ def test_a_renewed_file_keeps_its_owner_and_mode(
     after = key.stat()
     assert key.read_bytes() != first["server.key"]
     assert (after.st_mode, after.st_uid, after.st_gid) == (
-        before.st_mode, before.st_uid, before.st_gid,
-    )  # fmt: skip
+        before.st_mode,
+        before.st_uid,
+        before.st_gid,
+    )
     assert (folder / "client.key").stat().st_mode & 0o777 == 0o600
 
     def refuse(path: Path, user: int, group: int) -> None:

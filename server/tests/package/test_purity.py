@@ -18,9 +18,25 @@ SOURCE = Path(ticketing_server.__file__).parent
 PURE = ("protocol", "table", "dispatcher", "raft", "storage", "peers", "cluster")
 """Packages that may only import each other and I/O-free standard library modules."""
 IMPURE = {
-    "asyncio", "datetime", "logging", "os", "pathlib", "random", "secrets", "select", "selectors",
-    "signal", "socket", "ssl", "subprocess", "sys", "threading", "time", "uuid", "uvloop",
-}  # fmt: skip
+    "asyncio",
+    "datetime",
+    "logging",
+    "os",
+    "pathlib",
+    "random",
+    "secrets",
+    "select",
+    "selectors",
+    "signal",
+    "socket",
+    "ssl",
+    "subprocess",
+    "sys",
+    "threading",
+    "time",
+    "uuid",
+    "uvloop",
+}
 
 
 def imports(path: Path) -> set[str]:

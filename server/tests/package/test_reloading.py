@@ -55,9 +55,11 @@ def test_a_broken_file_is_reported_until_it_is_repaired(
     for name, text in texts.items():
         replace(path.with_name(name), text)
     with ServerThread(
-        **node_settings(path.parent)[0], admin_listen="127.0.0.1:0", peer_tls_ca=str(pem.ca),
+        **node_settings(path.parent)[0],
+        admin_listen="127.0.0.1:0",
+        peer_tls_ca=str(pem.ca),
         **{name: str(path.with_name(name)) for name in texts},
-    ) as server:  # fmt: skip
+    ) as server:
         assert failing() == []
         replace(path.with_name(setting), "")
         eventually(lambda: "".join(server.log_lines).count("reload_failed") >= 3, "reminders")

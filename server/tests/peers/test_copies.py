@@ -16,10 +16,11 @@ def verdicts(*answers: tuple[str, int, int]) -> list[bool]:
     return [
         copies.answered(
             Hello(CONTROL, 0, b"", ord(name[0]), int(name[1:]), 0, 3, False, b"", b"", (1, 1)),
-            asked_ns, now_ns,
+            asked_ns,
+            now_ns,
         )
         for name, asked_ns, now_ns in answers
-    ]  # fmt: skip
+    ]
 
 
 def test_a_process_that_answers_after_its_rival_proves_a_copy() -> None:

@@ -43,9 +43,18 @@ class Side:
 
     def hello(self, channel: int, pair: int) -> Hello:
         said = Hello(
-            channel, pair, bytes([self.slot]) * 32, self.node_id, 5, self.slot, 3, True, b"",
-            b"127.0.0.1:5225", (1, 2),
-        )  # fmt: skip
+            channel,
+            pair,
+            bytes([self.slot]) * 32,
+            self.node_id,
+            5,
+            self.slot,
+            3,
+            True,
+            b"",
+            b"127.0.0.1:5225",
+            (1, 2),
+        )
         return said._replace(**self.fields)
 
     def dial(self, slot: int, channel: int = CONTROL) -> Handshake:
@@ -153,8 +162,12 @@ def test_strangers_learn_nothing_of_a_node() -> None:
         dialed.receive(Frame(PROOF, bytes(32)))
     heard += caught.value.last_bytes
     own = node.hello(CONTROL, 99)
-    for secret in (own.node_id.to_bytes(8, "big"), own.run.to_bytes(8, "big"), own.cluster_id,
-                   own.client_address):  # fmt: skip
+    for secret in (
+        own.node_id.to_bytes(8, "big"),
+        own.run.to_bytes(8, "big"),
+        own.cluster_id,
+        own.client_address,
+    ):
         assert secret in own.card()
         assert secret not in heard
 
@@ -226,10 +239,18 @@ def test_the_longest_card_fits_a_handshake_frame_and_may_grow() -> None:
     for number in range(1, 2 * REPLACED_MAX):
         succession = succession.in_use().followed_by(bytes([number]) * 16, b"c" * 16)
     assert succession.pending == (bytes([number]) * 16,)
-    said = Side(0, 10).hello(CONTROL, 1)._replace(
-        cluster_id=b"c" * 16, client_address=bytes(255), console_address=bytes(255),
-        extras=CardExtras(30 * 86_400_000, succession, True), serves_version_3=False, protection=3,
-    )  # fmt: skip
+    said = (
+        Side(0, 10)
+        .hello(CONTROL, 1)
+        ._replace(
+            cluster_id=b"c" * 16,
+            client_address=bytes(255),
+            console_address=bytes(255),
+            extras=CardExtras(30 * 86_400_000, succession, True),
+            serves_version_3=False,
+            protection=3,
+        )
+    )
     assert 1 + 32 + len(said.card()) <= HANDSHAKE_FRAME_BYTES_MAX
     opening = handshake.decode_opening(said.opening())
     assert handshake.decode_card(opening, said.card() + b"more") == said

@@ -22,9 +22,19 @@ from ticketing_server.testing import free_ports
 from tests.programs.servers import CLUSTER_SECRET, Server
 
 CARD = Hello(
-    0, 0, b"", 11, 1, 1, 3, True, b"", b"127.0.0.1:1", (1, TABLE_VERSION),
+    0,
+    0,
+    b"",
+    11,
+    1,
+    1,
+    3,
+    True,
+    b"",
+    b"127.0.0.1:1",
+    (1, TABLE_VERSION),
     extras=CardExtras(is_alone=False),
-)  # fmt: skip
+)
 _PING_S = 0.1
 _numbers = count(1)
 
@@ -105,9 +115,12 @@ class Beside:
         self.exit_code = 0
         """What the test expects in the end."""
         self.node = Server(
-            program, env={CLUSTER_SECRET_ENV: CLUSTER_SECRET}, cluster=self.members, slot=str(slot),
+            program,
+            env={CLUSTER_SECRET_ENV: CLUSTER_SECRET},
+            cluster=self.members,
+            slot=str(slot),
             data_dir=str(self.data),
-        )  # fmt: skip
+        )
         stack.enter_context(closing(self.node))
 
     def connect(self) -> socket.socket:

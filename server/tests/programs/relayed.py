@@ -31,9 +31,16 @@ class Relayed:
     """Three running nodes. The last one follows, and has `own` settings instead of `others`."""
 
     def __init__(
-        self, program: list[str], stack: ExitStack, folder: Path, tls: Sequence[str] = (),
-        own: dict | None = None, others: dict | None = None, secret: str = SECRET, **settings,
-    ) -> None:  # fmt: skip
+        self,
+        program: list[str],
+        stack: ExitStack,
+        folder: Path,
+        tls: Sequence[str] = (),
+        own: dict | None = None,
+        others: dict | None = None,
+        secret: str = SECRET,
+        **settings,
+    ) -> None:
         """`tls` lists the ports that have TLS: `clients`, `peers`, or both."""
         self._stack, self.secret, self.tls = stack, secret, None
         self.files = files = make_certificates(folder)

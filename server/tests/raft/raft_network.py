@@ -172,9 +172,13 @@ class Network:
 
     def start(self, node: int) -> None:
         self.nodes[node] = Raft(
-            node, self.disks[node].restored(), self._entropy(), self.now_ns,
-            self.timing, self.windows,
-        )  # fmt: skip
+            node,
+            self.disks[node].restored(),
+            self._entropy(),
+            self.now_ns,
+            self.timing,
+            self.windows,
+        )
         self.held[node] = []
         self._after(node)
 

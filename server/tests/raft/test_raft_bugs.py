@@ -87,9 +87,15 @@ def term_of_entries_is_not_compared(patch: pytest.MonkeyPatch) -> None:
         term = self._node.log.term(message.prev_index)
         if term is not None and message.prev_index >= self._node.commit:
             message = Append(
-                message.sender, message.to, message.term, message.prev_index, term,
-                message.entries, message.commit, message.round,
-            )  # fmt: skip
+                message.sender,
+                message.to,
+                message.term,
+                message.prev_index,
+                term,
+                message.entries,
+                message.commit,
+                message.round,
+            )
         honest(self, message)
 
     patch.setattr(Follower, "_on_append", on_append)

@@ -45,9 +45,7 @@ def test_compaction_keeps_term_and_stamp_of_its_base() -> None:
     assert [kept.index for kept in log.slice(4)] == [4]
     log.compact(2)
     assert log.base_index == 3
-    for refused in (
-        lambda: log.compact(9), lambda: log.slice(3), lambda: log.truncate(3)
-    ):  # fmt: skip
+    for refused in (lambda: log.compact(9), lambda: log.slice(3), lambda: log.truncate(3)):
         with pytest.raises(ValueError, match=r"compact|truncate"):
             refused()
 

@@ -51,9 +51,15 @@ class Started:
         _, members, slots = restored.snapshot.configuration
         (slot,) = (slot for slot, node_id in members if node_id == identity.node_id)
         settings = NodeSettings(
-            slot, slots, identity.node_id, identity.cluster_id, slots == 1, (b"node:1",) * slots,
-            3_000, succession=self.store.stored_succession(),
-        )  # fmt: skip
+            slot,
+            slots,
+            identity.node_id,
+            identity.cluster_id,
+            slots == 1,
+            (b"node:1",) * slots,
+            3_000,
+            succession=self.store.stored_succession(),
+        )
         rules = (Timing(), Windows(), SnapshotPolicy())
         self.node = ticketing_rust_node.Node(
             settings, self.store, count(slot * 100 * MS), 0, rules, 0

@@ -31,10 +31,17 @@ def worst_case(settings: Settings) -> int:
 @pytest.mark.parametrize(
     ("text", "size"),
     [
-        ("1GiB", GIB), ("1Gi", GIB), ("1.5 gib", 1536 * MIB), ("512M", 512_000_000),
-        ("1g", 10**9), ("1 GB", 10**9), ("1073741824", GIB), ("2048b", 2048), ("0.0015k", 1),
+        ("1GiB", GIB),
+        ("1Gi", GIB),
+        ("1.5 gib", 1536 * MIB),
+        ("512M", 512_000_000),
+        ("1g", 10**9),
+        ("1 GB", 10**9),
+        ("1073741824", GIB),
+        ("2048b", 2048),
+        ("0.0015k", 1),
     ],
-)  # fmt: skip
+)
 def test_sizes_are_read_as_people_write_them(text: str, size: int) -> None:
     assert parse_size(text) == size
 

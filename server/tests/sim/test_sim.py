@@ -44,8 +44,11 @@ def digest(seed: int, hash_seed: str) -> str:
     done = subprocess.run(
         [sys.executable, "-m", "ticketing_sim", "--seed", str(seed), "--simulated", "8"],
         env={**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(SIM)},
-        capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=2 * PATIENCE_S,
+        check=False,
+    )
     (line,) = [line for line in done.stdout.splitlines() if line.startswith("trace ")]
     return line
 

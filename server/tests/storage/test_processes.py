@@ -34,8 +34,10 @@ def writing(path: Path) -> Iterator[subprocess.Popen[bytes]]:
     """Start a writer process and wait for its first sync. Kill it when the block ends."""
     process = subprocess.Popen(
         [sys.executable, "-m", "tests.storage.killed_writer", path],
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=SERVER,
-    )  # fmt: skip
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        cwd=SERVER,
+    )
     assert process.stdout is not None
     try:
         first = process.stdout.readline()

@@ -112,8 +112,12 @@ def test_installed_snapshot_begins_a_group_and_calls_keep_their_turn() -> None:
         directory.gate.set()
         told = [loop.next() for _ in range(5)]
     assert told == [
-        ("synced", 1), ("synced", 2), ("synced", 4), ("noted", b"m" * 16), ("synced", 5),
-    ]  # fmt: skip
+        ("synced", 1),
+        ("synced", 2),
+        ("synced", 4),
+        ("noted", b"m" * 16),
+        ("synced", 5),
+    ]
     opened = Store.open(directory, entropy(), SMALL)
     assert opened.restored.snapshot == snapshot
     assert [held.index for held in opened.restored.entries] == [51, 52]

@@ -32,10 +32,18 @@ OPERATOR = "operator"
 DEFAULT_WORK = expiry.WORK_PER_TURN
 DEFAULT_GRANTS = (grants.GRANTS_PER_STEP, grants.FURTHER_GRANTS_PER_TURN)
 REPLIES = {
-    "A": named.Granted, "T": named.TimedOut, "B": named.Overloaded, "R": named.Released,
-    "N": named.NotHeld, "other keys": named.OtherKeys, "X": named.Extended, "C": named.Cancelled,
-    "Q": named.Holders, "E": named.Error, "D": named.Dropped,
-}  # fmt: skip
+    "A": named.Granted,
+    "T": named.TimedOut,
+    "B": named.Overloaded,
+    "R": named.Released,
+    "N": named.NotHeld,
+    "other keys": named.OtherKeys,
+    "X": named.Extended,
+    "C": named.Cancelled,
+    "Q": named.Holders,
+    "E": named.Error,
+    "D": named.Dropped,
+}
 ItemT = TypeVar("ItemT")
 
 

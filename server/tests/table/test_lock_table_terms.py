@@ -172,9 +172,17 @@ def test_a_term_does_not_end_what_was_due() -> None:
 
 @pytest.mark.parametrize(
     ("floor", "token"),
-    [(0, 2), (1, 2), (2, 2), (3, 3), (5_000, 5_000), (TOKEN_FLOOR_END - 1, TOKEN_FLOOR_END - 1),
-     (TOKEN_FLOOR_END, 2), ((1 << 64) + 5, 2)],
-)  # fmt: skip
+    [
+        (0, 2),
+        (1, 2),
+        (2, 2),
+        (3, 3),
+        (5_000, 5_000),
+        (TOKEN_FLOOR_END - 1, TOKEN_FLOOR_END - 1),
+        (TOKEN_FLOOR_END, 2),
+        ((1 << 64) + 5, 2),
+    ],
+)
 def test_the_next_token_is_no_lower_than_the_floor(floor: int, token: int) -> None:
     terms = Terms()
     terms.apply(terms.connect(1), acquire(1, b"a"))

@@ -267,27 +267,76 @@ def _hello_hashes(spec: Spec, prefix: str) -> Iterator[Vector]:
     ]
     plain = SECRETS["plain"]
     cases += [
-        ("cluster", "a leader in a cluster", plain, _greeting(spec, **cluster), {},
-         {"role": 1, "keepalive_s": 1, "fingerprint": codec.fingerprint(spec, b"c1"),
-          "leader": b"node-1.example.com:5225"}),
-        ("versions", "other version bytes in the greeting change both", plain,
-         _greeting(spec, min_version=1, max_version=9), {}, {}),
-        ("lowest", "everything at its lowest", plain, _greeting(spec, nonce=bytes(16)),
-         {"version": 0, "client_id": 0, "connection": 0, "client_nonce": bytes(16), "label": b"!"},
-         {"keepalive_s": 1, "leader": b""}),
-        ("highest", "everything at its highest", plain, _greeting(spec, nonce=b"\xff" * 16),
-         {"version": 255, "client_id": 2**64 - 1, "connection": 2**32 - 1,
-          "client_nonce": b"\xff" * 16, "label": b"~" * 64},
-         {"role": 3, "keepalive_s": 3600, "fingerprint": b"\xff" * 32, "leader": b"~" * 260}),
-    ]  # fmt: skip
+        (
+            "cluster",
+            "a leader in a cluster",
+            plain,
+            _greeting(spec, **cluster),
+            {},
+            {
+                "role": 1,
+                "keepalive_s": 1,
+                "fingerprint": codec.fingerprint(spec, b"c1"),
+                "leader": b"node-1.example.com:5225",
+            },
+        ),
+        (
+            "versions",
+            "other version bytes in the greeting change both",
+            plain,
+            _greeting(spec, min_version=1, max_version=9),
+            {},
+            {},
+        ),
+        (
+            "lowest",
+            "everything at its lowest",
+            plain,
+            _greeting(spec, nonce=bytes(16)),
+            {
+                "version": 0,
+                "client_id": 0,
+                "connection": 0,
+                "client_nonce": bytes(16),
+                "label": b"!",
+            },
+            {"keepalive_s": 1, "leader": b""},
+        ),
+        (
+            "highest",
+            "everything at its highest",
+            plain,
+            _greeting(spec, nonce=b"\xff" * 16),
+            {
+                "version": 255,
+                "client_id": 2**64 - 1,
+                "connection": 2**32 - 1,
+                "client_nonce": b"\xff" * 16,
+                "label": b"~" * 64,
+            },
+            {"role": 3, "keepalive_s": 3600, "fingerprint": b"\xff" * 32, "leader": b"~" * 260},
+        ),
+    ]
     if spec.min_version < spec.version:
         older = spec.min_version
         cases += [
-            ("older", "a server that speaks only the lowest version", plain,
-             _greeting(spec, max_version=older), {"version": older}, {}),
-            ("label-utf8", "a label in UTF-8", plain, _greeting(spec),
-             {"label": "請求 müller;test/0.1.0".encode()}, {}),
-        ]  # fmt: skip
+            (
+                "older",
+                "a server that speaks only the lowest version",
+                plain,
+                _greeting(spec, max_version=older),
+                {"version": older},
+                {},
+            ),
+            (
+                "label-utf8",
+                "a label in UTF-8",
+                plain,
+                _greeting(spec),
+                {"label": "請求 müller;test/0.1.0".encode()},
+                {},
+            ),
+        ]
     for slug, why, secret, greeting, changed_hello, changed_welcome in cases:
         inputs = {**hello, **changed_hello}
         yield Vector(

@@ -66,9 +66,13 @@ def raise_tokens(replica: Replica, above: int) -> None:
 
 
 def write_start(
-    opened: Opened, meta: Snapshot, replica: Replica, configuration: Configuration,
-    *, replaces: bool,
-) -> Snapshot:  # fmt: skip
+    opened: Opened,
+    meta: Snapshot,
+    replica: Replica,
+    configuration: Configuration,
+    *,
+    replaces: bool,
+) -> Snapshot:
     """Make a stopped node the first of a new cluster, which begins with the state in `replica`.
 
     If `replaces` is true, the new cluster is recorded as the successor of the node's old one.

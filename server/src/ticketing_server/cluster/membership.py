@@ -24,9 +24,12 @@ class Membership:
     """Tracks peer information that isn't part of the Raft configuration."""
 
     def __init__(
-        self, settings: NodeSettings, raft: Raft, entropy: Iterator[int],
+        self,
+        settings: NodeSettings,
+        raft: Raft,
+        entropy: Iterator[int],
         on_founded: Callable[[bytes | None], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`entropy` yields random 64-bit numbers, which are used to create a cluster id.
 
         `on_founded` is called when this node becomes a member of a new cluster. If that cluster

@@ -80,11 +80,20 @@ class ClusterNode:
     """
 
     def __init__(
-        self, settings: NodeSettings, restored: Restored, snapshot: bytes | None,
-        entropy: Iterator[int], wall_ms: Callable[[], int], sessions: Mapping[int, SessionFactory],
-        now_ns: int, timing: Timing | None = None, windows: Windows | None = None,
-        policy: SnapshotPolicy | None = None, *, table_type: type[Table] = PythonTable,
-    ) -> None:  # fmt: skip
+        self,
+        settings: NodeSettings,
+        restored: Restored,
+        snapshot: bytes | None,
+        entropy: Iterator[int],
+        wall_ms: Callable[[], int],
+        sessions: Mapping[int, SessionFactory],
+        now_ns: int,
+        timing: Timing | None = None,
+        windows: Windows | None = None,
+        policy: SnapshotPolicy | None = None,
+        *,
+        table_type: type[Table] = PythonTable,
+    ) -> None:
         """Start from the state on disk.
 
         Raise `ValueError` if the snapshot and the log don't match.
@@ -116,9 +125,12 @@ class ClusterNode:
         """When the previous turn found the next TICK entry to be due, or 0 if it didn't."""
         self._backlog = Backlog(self.raft.log.last_index)
         self._snapshots = Snapshots(
-            self.raft, self.replica, policy or SnapshotPolicy(), len(snapshot or b""),
+            self.raft,
+            self.replica,
+            policy or SnapshotPolicy(),
+            len(snapshot or b""),
             (settings.slot, settings.slots),
-        )  # fmt: skip
+        )
         self.log_room = self._snapshots.room
         self._eighths = 0
         """How much of the log's limit was used at the last look."""
@@ -159,9 +171,12 @@ class ClusterNode:
         return not self.raft.is_full and message.snapshot.index > self.raft.commit
 
     def step_snapshot(
-        self, message: InstallSnapshot, file: bytes, now_ns: int,
+        self,
+        message: InstallSnapshot,
+        file: bytes,
+        now_ns: int,
         read: tuple[Snapshot, Replica] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Handle a snapshot whose file has been fully received.
 
         If the driver has already decoded the file, it passes the decoded snapshot as `read`.
@@ -332,10 +347,14 @@ class ClusterNode:
         """Return what this node tells a peer about itself."""
         settings = self.settings
         return PeerHello(
-            settings.node_id, settings.slot, self.cluster_id, self.is_empty,
-            settings.addresses[settings.slot], self.table_versions,
+            settings.node_id,
+            settings.slot,
+            self.cluster_id,
+            self.is_empty,
+            settings.addresses[settings.slot],
+            self.table_versions,
             CardExtras(settings.restart_grace_ms, self.successor.succession, self.raft.is_alone),
-        )  # fmt: skip
+        )
 
     def cluster_status(self) -> ClusterStatus:
         """Return the node and cluster status."""
@@ -370,11 +389,14 @@ class ClusterNode:
         if effects.save is not None and effects.save.entries:
             self.log_room.saved(effects.save.entries, now_ns)
         return NodeEffects(
-            effects.save, (*founded, *backlog.sendable(effects.now, is_paused=is_paused)),
-            tuple(backlog.sendable(effects.after_sync, is_paused=is_paused)), effects.after,
-            install, disconnect=self._take_disconnects(),
+            effects.save,
+            (*founded, *backlog.sendable(effects.now, is_paused=is_paused)),
+            tuple(backlog.sendable(effects.after_sync, is_paused=is_paused)),
+            effects.after,
+            install,
+            disconnect=self._take_disconnects(),
             met_cluster=self.members.take_met_cluster(),
-        )  # fmt: skip
+        )
 
     def _see_room(self, now_ns: int) -> None:
         """Treat a log that has reached its limit like a full disk."""
@@ -420,9 +442,12 @@ class ClusterNode:
         if make_snapshot is None and compacted is None and succession is None and stop is None:
             return NO_EFFECTS
         return NodeEffects(
-            make_snapshot=make_snapshot, compacted=compacted, base_index=self.raft.log.base_index,
-            stop=stop, succession=succession,
-        )  # fmt: skip
+            make_snapshot=make_snapshot,
+            compacted=compacted,
+            base_index=self.raft.log.base_index,
+            stop=stop,
+            succession=succession,
+        )
 
     def _why_stop(self) -> Stop | None:
         if self._stop is not None:

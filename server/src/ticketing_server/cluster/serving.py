@@ -82,9 +82,12 @@ class Serving(BaseDispatcher):
     """
 
     def __init__(
-        self, sessions: Mapping[int, SessionFactory], settings: NodeSettings,
-        leadership: Leadership, replica: Replica,
-    ) -> None:  # fmt: skip
+        self,
+        sessions: Mapping[int, SessionFactory],
+        settings: NodeSettings,
+        leadership: Leadership,
+        replica: Replica,
+    ) -> None:
         """Start without clients. Call `update_leader` before the first one connects."""
         self._is_alone = settings.is_durable_alone
         place = STANDALONE if self._is_alone else Place(c.MODE_CLUSTER, settings.slot)

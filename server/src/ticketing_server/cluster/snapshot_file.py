@@ -32,9 +32,13 @@ def encode(meta: Snapshot, image: bytes) -> bytes:
         raise ValueError("a snapshot must belong to a cluster")
     members = configuration.members
     head = _META.pack(
-        meta.index, meta.term, meta.stamp, configuration.cluster_id, configuration.slots,
+        meta.index,
+        meta.term,
+        meta.stamp,
+        configuration.cluster_id,
+        configuration.slots,
         len(members),
-    )  # fmt: skip
+    )
     body = b"".join(
         (
             MAGIC,

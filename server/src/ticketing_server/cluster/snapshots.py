@@ -36,9 +36,13 @@ class Snapshots:
     """Takes snapshots for a node, one at a time."""
 
     def __init__(
-        self, raft: Raft, replica: Replica, policy: SnapshotPolicy, file_bytes: int,
+        self,
+        raft: Raft,
+        replica: Replica,
+        policy: SnapshotPolicy,
+        file_bytes: int,
         turn: tuple[int, int],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`file_bytes` is the size of the latest snapshot file, or 0 if there is none.
 
         `turn` is a pair: this node's slot and the total number of slots. It is used to stagger

@@ -75,9 +75,11 @@ class SnapshotPolicy:
     def within(self, log_bytes: int) -> SnapshotPolicy:
         """Return a policy that keeps at most 2.25 times `log_bytes` of the log."""
         return replace(
-            self, bytes=min(self.bytes, log_bytes), bytes_max=log_bytes,
+            self,
+            bytes=min(self.bytes, log_bytes),
+            bytes_max=log_bytes,
             trailing_bytes=min(self.trailing_bytes, log_bytes // 4),
-        )  # fmt: skip
+        )
 
 
 class Compacted(NamedTuple):

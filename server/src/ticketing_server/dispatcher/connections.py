@@ -46,8 +46,12 @@ class State(enum.Enum):
 
 # Looking up a member of an enum is slow in Python 3.11, and some checks run for every read.
 GREETED, DENIED, OPEN, PAUSED, ENDING = (
-    State.GREETED, State.DENIED, State.OPEN, State.PAUSED, State.ENDING,
-)  # fmt: skip
+    State.GREETED,
+    State.DENIED,
+    State.OPEN,
+    State.PAUSED,
+    State.ENDING,
+)
 
 
 class Connection:
@@ -124,9 +128,14 @@ class Connection:
         if self.prefix is None:
             raise AssertionError("a client without an access rule was admitted")
         self.link = Link(
-            0, self.number, client, leaves=self.session.leaves, protocol=self.session.version,
-            label=self.label.encode(), prefix=self.prefix,
-        )  # fmt: skip
+            0,
+            self.number,
+            client,
+            leaves=self.session.leaves,
+            protocol=self.session.version,
+            label=self.label.encode(),
+            prefix=self.prefix,
+        )
         return self.link
 
     @property

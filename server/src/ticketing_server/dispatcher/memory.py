@@ -43,9 +43,11 @@ class MemoryDispatcher(BaseDispatcher):
     """
 
     def __init__(
-        self, first_token: int, sessions: Mapping[int, SessionFactory],
+        self,
+        first_token: int,
+        sessions: Mapping[int, SessionFactory],
         table_type: type[Table] = PythonTable,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`sessions` maps each protocol version to its session factory."""
         super().__init__(sessions)
         self.table = table_type(first_token)

@@ -70,8 +70,14 @@ class NodeDriver:
     """
 
     KEEPS_PROMISES = (
-        "after_turn", "message", "peer_down", "peer_up", "snapshot", "_on_full", "_on_synced",
-    )  # fmt: skip
+        "after_turn",
+        "message",
+        "peer_down",
+        "peer_up",
+        "snapshot",
+        "_on_full",
+        "_on_synced",
+    )
     """If any of these methods raises an exception, the process must exit.
 
     Continuing would be unsafe, because disk writes or messages to peers may have been lost.
@@ -152,10 +158,13 @@ class NodeDriver:
         cluster = self.settings.cluster
         if cluster is not None and keys is not None:
             place = PeerSettings(
-                self._identity.node_id, cluster.slot, cluster.peers, console_address,
+                self._identity.node_id,
+                cluster.slot,
+                cluster.peers,
+                console_address,
                 serves_version_3=bool(self.settings.listen_v3),
                 protection=protection(self.settings),
-            )  # fmt: skip
+            )
             self.peers = Peers(place, keys, self)
             await self.peers.start(bound)
             self.health.peers = self.peers

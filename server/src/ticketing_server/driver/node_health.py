@@ -73,10 +73,17 @@ class NodeHealth:
         if peers is not None and (delay := too_far(peers, status, node.raft)):
             return delay
         if status.leader_slot is None:
-            reason = "" if peers is None else no_leader.why(
-                status.slot, len(peers.settings.addresses), status.cluster_id, peers.up(),
-                secrets_differ=peers.secrets_differ(),
-            )  # fmt: skip
+            reason = (
+                ""
+                if peers is None
+                else no_leader.why(
+                    status.slot,
+                    len(peers.settings.addresses),
+                    status.cluster_id,
+                    peers.up(),
+                    secrets_differ=peers.secrets_differ(),
+                )
+            )
             disk = "; this node's disk is slow" if self.slow_sync_s() else ""
             if node.raft.is_full:
                 disk = f"; {node.serving.full_cause}"

@@ -59,10 +59,16 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
     try:
         place = place._replace(succession=stored_succession(opened))
         node = ClusterNode(
-            place, opened.restored, opened.snapshot_file, cheap_numbers(),
-            lambda: time.time_ns() // 1_000_000, {3: SessionV3, 4: Session}, clock_ns(),
-            policy=policy, table_type=choose_table(settings),
-        )  # fmt: skip
+            place,
+            opened.restored,
+            opened.snapshot_file,
+            cheap_numbers(),
+            lambda: time.time_ns() // 1_000_000,
+            {3: SessionV3, 4: Session},
+            clock_ns(),
+            policy=policy,
+            table_type=choose_table(settings),
+        )
     except ValueError as error:
         raise UnusableDirectory(
             f"the snapshot in data directory {directory.label} can't be used: {error}. {REJOIN}"

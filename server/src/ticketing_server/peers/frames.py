@@ -157,21 +157,29 @@ def encode_snapshot(message: InstallSnapshot, size: int) -> bytes:
         SNAPSHOT,
         _SNAPSHOT.pack(message.term, message.round, size),
         _SNAPSHOT_META.pack(
-            meta.index, meta.term, meta.stamp, len(cluster_id), meta.configuration.slots,
+            meta.index,
+            meta.term,
+            meta.stamp,
+            len(cluster_id),
+            meta.configuration.slots,
             len(members),
         ),
         cluster_id,
         *(_MEMBER.pack(*member) for member in members),
-    )  # fmt: skip
+    )
 
 
 def _append(message: Append) -> bytes:
     parts = [
         _APPEND.pack(
-            message.term, message.prev_index, message.prev_term, message.commit, message.round,
+            message.term,
+            message.prev_index,
+            message.prev_term,
+            message.commit,
+            message.round,
             len(message.entries),
         )
-    ]  # fmt: skip
+    ]
     for entry in message.entries:
         parts.append(_ENTRY.pack(entry.term, entry.kind, entry.stamp, len(entry.payload)))
         parts.append(entry.payload)

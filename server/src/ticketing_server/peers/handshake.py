@@ -84,9 +84,16 @@ class Hello(NamedTuple):
     def card(self) -> bytes:
         """Encode the node's identity fields, which only an authenticated peer may see."""
         head = _CARD.pack(
-            self.node_id, self.run, self.slot, self.slots, self.wanted_slot, self.is_empty,
-            *self.table_versions, len(self.cluster_id), len(self.client_address),
-        )  # fmt: skip
+            self.node_id,
+            self.run,
+            self.slot,
+            self.slots,
+            self.wanted_slot,
+            self.is_empty,
+            *self.table_versions,
+            len(self.cluster_id),
+            len(self.client_address),
+        )
         console = self.console_address if len(self.console_address) <= 0xFF else b""
         card = head + self.cluster_id + self.client_address + bytes([len(console)]) + console
         if self.extras is None:
@@ -101,9 +108,14 @@ class Hello(NamedTuple):
     def peer_hello(self) -> PeerHello:
         """Return the part that the receiving node needs."""
         return PeerHello(
-            self.node_id, self.slot, self.cluster_id, self.is_empty, self.client_address,
-            self.table_versions, self.extras,
-        )  # fmt: skip
+            self.node_id,
+            self.slot,
+            self.cluster_id,
+            self.is_empty,
+            self.client_address,
+            self.table_versions,
+            self.extras,
+        )
 
 
 class Opening(NamedTuple):
@@ -157,18 +169,30 @@ def decode_card(opening: Opening, card: bytes) -> Hello:
     """
     if len(card) < _CARD.size:
         raise PeerRefused("no_peer", "a card was cut short")
-    (node_id, run, slot, slots, wanted_slot, is_empty, low, high, id_bytes,
-     address_bytes) = _CARD.unpack_from(card)  # fmt: skip
+    (node_id, run, slot, slots, wanted_slot, is_empty, low, high, id_bytes, address_bytes) = (
+        _CARD.unpack_from(card)
+    )
     at = _CARD.size + id_bytes
     if id_bytes not in (0, CLUSTER_ID_BYTES) or len(card) < at + address_bytes:
         raise PeerRefused("no_peer", "a card was damaged")
     optional = card[at + address_bytes :]
     return Hello(
-        opening.channel, opening.pair, opening.nonce, node_id, run, slot, slots, is_empty,
-        card[_CARD.size : at], card[at : at + address_bytes], (low, high), opening.versions,
-        wanted_slot, optional[1 : 1 + optional[0]] if optional else b"",
+        opening.channel,
+        opening.pair,
+        opening.nonce,
+        node_id,
+        run,
+        slot,
+        slots,
+        is_empty,
+        card[_CARD.size : at],
+        card[at : at + address_bytes],
+        (low, high),
+        opening.versions,
+        wanted_slot,
+        optional[1 : 1 + optional[0]] if optional else b"",
         *_decode_end(optional[1 + optional[0] :] if optional else b""),
-    )  # fmt: skip
+    )
 
 
 def _decode_end(data: bytes) -> tuple[CardExtras | None, bool | None, int | None]:

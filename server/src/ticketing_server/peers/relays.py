@@ -18,8 +18,9 @@ def relayed_client(said: Hello, connected: Hello | None, protection: int) -> str
     is the value in this node's own card.
     """
     is_known = connected is not None and (connected.node_id, connected.run) == (
-        said.node_id, said.run,
-    )  # fmt: skip
+        said.node_id,
+        said.run,
+    )
     fits = protection > 0 and said.protection == protection
     is_address = _ADDRESS.fullmatch(said.client_address)
     return said.client_address.decode() if is_known and fits and is_address else None

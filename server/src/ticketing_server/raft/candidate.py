@@ -21,9 +21,13 @@ class Candidate:
     """The candidate role, for one election attempt. `is_pre` selects the pre-vote phase."""
 
     def __init__(
-        self, node: NodeState, *, is_pre: bool, is_transfer: bool = False,
+        self,
+        node: NodeState,
+        *,
+        is_pre: bool,
+        is_transfer: bool = False,
         earlier: Candidate | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Request votes from all other voters.
 
         `is_transfer` is true if the leader asked for this election. `earlier` is the attempt that
@@ -63,10 +67,15 @@ class Candidate:
         for voter in sorted(node.history.voters - {node.node_id}):
             send(
                 VoteRequest(
-                    node.node_id, voter, self._term, self._is_pre, log.last_index, log.last_term,
+                    node.node_id,
+                    voter,
+                    self._term,
+                    self._is_pre,
+                    log.last_index,
+                    log.last_term,
                     is_transfer,
                 )
-            )  # fmt: skip
+            )
 
     def step(self, message: Message) -> str | None:
         """Handle a vote or a message from the current term. Return the new role, if any."""

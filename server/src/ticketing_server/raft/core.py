@@ -78,9 +78,14 @@ class Raft(NodeState):
     """
 
     def __init__(
-        self, node_id: int, restored: Restored, entropy: Iterator[int], now_ns: int,
-        timing: Timing | None = None, windows: Windows | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        node_id: int,
+        restored: Restored,
+        entropy: Iterator[int],
+        now_ns: int,
+        timing: Timing | None = None,
+        windows: Windows | None = None,
+    ) -> None:
         """Start as a follower with the state from disk.
 
         Vote requests are rejected for the first 400 ms, or 800 ms if the node has a log.

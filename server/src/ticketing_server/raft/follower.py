@@ -76,11 +76,16 @@ class Follower:
             node.promised_until_ns = max(node.promised_until_ns, until_ns)
         node.send(
             HeartbeatReply(
-                node.node_id, message.sender, node.term, message.round,
+                node.node_id,
+                message.sender,
+                node.term,
+                message.round,
                 None if node.is_full else self._received,
-                bool(node.setbacks.stay_out_ns(node.now_ns)), self.is_receiving, extra_ns // MS,
+                bool(node.setbacks.stay_out_ns(node.now_ns)),
+                self.is_receiving,
+                extra_ns // MS,
             )
-        )  # fmt: skip
+        )
         self.is_receiving = False
 
     def _on_append(self, message: Append) -> None:
@@ -102,10 +107,16 @@ class Follower:
             hint_term = log.term(hint)
             node.send(
                 AppendReply(
-                    node.node_id, message.sender, node.term, False, previous, hint,
-                    0 if hint_term is None else hint_term, message.round,
+                    node.node_id,
+                    message.sender,
+                    node.term,
+                    False,
+                    previous,
+                    hint,
+                    0 if hint_term is None else hint_term,
+                    message.round,
                 )
-            )  # fmt: skip
+            )
             return
         conflict = log.first_conflict(message.entries)
         if conflict is not None:

@@ -336,10 +336,16 @@ class Leader:
         node = self._node
         node.send(
             Append(
-                node.node_id, to, node.term, previous, previous_term, entries,
-                node.commit, self.rounds.last,
+                node.node_id,
+                to,
+                node.term,
+                previous,
+                previous_term,
+                entries,
+                node.commit,
+                self.rounds.last,
             )
-        )  # fmt: skip
+        )
 
     def _send_snapshot(self, to: int, peer: Progress) -> None:
         node = self._node

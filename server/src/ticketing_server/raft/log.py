@@ -19,9 +19,12 @@ class Log:
     """A contiguous range of log entries, from `base_index` + 1 to `last_index`."""
 
     def __init__(
-        self, base_index: int = 0, base_term: int = 0, base_stamp: int = 0,
+        self,
+        base_index: int = 0,
+        base_term: int = 0,
+        base_stamp: int = 0,
         entries: Iterable[Entry] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Create a log that starts after `base_index`.
 
         Raise `ValueError` if the entries don't continue from that index.

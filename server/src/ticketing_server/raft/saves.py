@@ -53,9 +53,12 @@ class Saves:
         return now_ns - self._pending[0].begun_ns if self._pending else 0
 
     def give(
-        self, hard_state: HardState | None, snapshot: Snapshot | None, entries: tuple[Entry, ...],
+        self,
+        hard_state: HardState | None,
+        snapshot: Snapshot | None,
+        entries: tuple[Entry, ...],
         now_ns: int,
-    ) -> Save:  # fmt: skip
+    ) -> Save:
         """Create a `Save` with the next sequence number."""
         self.given += 1
         first = self.stable_index + 1

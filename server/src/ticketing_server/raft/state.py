@@ -83,9 +83,14 @@ class NodeState:
     """
 
     def __init__(
-        self, node_id: int, restored: Restored, entropy: Iterator[int], now_ns: int,
-        timing: Timing, windows: Windows,
-    ) -> None:  # fmt: skip
+        self,
+        node_id: int,
+        restored: Restored,
+        entropy: Iterator[int],
+        now_ns: int,
+        timing: Timing,
+        windows: Windows,
+    ) -> None:
         """Initialise the node from the state that was read from disk."""
         base = restored.snapshot or Snapshot(0, 0, 0, Configuration())
         self.node_id = node_id

@@ -31,9 +31,15 @@ CLUSTER_SECRET_ENV = "TICKETING_CLUSTER_SECRET"
 SIZES = (3, 5)
 _NO_PARENT = "whose parent does not exist"
 _ONLY_IN_CLUSTERS = (
-    "slot", "peer-listen", "advertise", "cluster-secret-file", "peer-tls-cert", "peer-tls-key",
-    "peer-tls-ca", "relay",
-)  # fmt: skip
+    "slot",
+    "peer-listen",
+    "advertise",
+    "cluster-secret-file",
+    "peer-tls-cert",
+    "peer-tls-key",
+    "peer-tls-ca",
+    "relay",
+)
 
 
 def cluster_of(given: Given, values: Mapping[str, Any]) -> ClusterSettings | None:

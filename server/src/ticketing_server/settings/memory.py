@@ -131,9 +131,12 @@ def with_max_memory(given: Given, settings: Settings, size: int | None) -> Setti
     if handshakes is None and settings.tls is not None:
         handshakes = max(connections // _CONNECTIONS_PER_TLS_HANDSHAKE, min(connections, 16))
     limits = replace(
-        settings.limits, connections=connections, waiters=found["waiters"],
-        held_keys=found["held_keys"], handshakes=handshakes,
-    )  # fmt: skip
+        settings.limits,
+        connections=connections,
+        waiters=found["waiters"],
+        held_keys=found["held_keys"],
+        handshakes=handshakes,
+    )
     plan = MemoryPlan(size, buffered_bytes, log_bytes, costs.each["connections"])
     return replace(settings, limits=limits, memory=plan, warnings=warnings)
 

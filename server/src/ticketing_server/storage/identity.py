@@ -62,9 +62,13 @@ def read_identity(directory: Directory) -> Identity | None:
 def write_identity(directory: Directory, identity: Identity) -> None:
     """Write a directory's identity file and sync it to disk."""
     fields = _FIELDS.pack(
-        _MAGIC, identity.node_id, identity.log_id, bool(identity.cluster_id),
-        identity.cluster_id, identity.has_log,
-    )  # fmt: skip
+        _MAGIC,
+        identity.node_id,
+        identity.log_id,
+        bool(identity.cluster_id),
+        identity.cluster_id,
+        identity.has_log,
+    )
     put(directory, NAME, fields + _CRC.pack(crc32(fields)))
 
 

@@ -196,10 +196,17 @@ class Encoder:
             (configuration.cluster_id, *(_MEMBER.pack(*member) for member in configuration.members))
         )
         head = _MARK.pack(
-            kind, _MARK.size - _FRAME.size + len(rest), held.index, held.term, held.stamp,
-            mark.file_bytes, mark.file_crc, configuration.slots, len(configuration.cluster_id),
+            kind,
+            _MARK.size - _FRAME.size + len(rest),
+            held.index,
+            held.term,
+            held.stamp,
+            mark.file_bytes,
+            mark.file_crc,
+            configuration.slots,
+            len(configuration.cluster_id),
             len(configuration.members),
-        )  # fmt: skip
+        )
         self._put(head + rest)
 
     def _put(self, data: bytes) -> None:
@@ -214,9 +221,9 @@ def encode_group(header: Header, parts: Sequence[bytes]) -> bytes:
     return b"".join((encode_header(header), *parts, bytes(padding)))
 
 
-def decode_record(data: memoryview, offset: int, end: int, chain: int) -> (
-    tuple[Record, int, int] | None
-):  # fmt: skip
+def decode_record(
+    data: memoryview, offset: int, end: int, chain: int
+) -> tuple[Record, int, int] | None:
     """Decode the record at an offset.
 
     Return the record, its end offset and the updated running CRC, or None if the record is corrupt.

@@ -132,9 +132,12 @@ class Store:
 
     @classmethod
     def open(
-        cls, directory: Directory, entropy: Iterator[int], sizes: Sizes = DEFAULT_SIZES,
+        cls,
+        directory: Directory,
+        entropy: Iterator[int],
+        sizes: Sizes = DEFAULT_SIZES,
         check: Callable[[Restored, bytes | None], None] = lambda restored, file: None,
-    ) -> Opened:  # fmt: skip
+    ) -> Opened:
         """Open a data directory, raising `UnusableDirectory` if it can't be used.
 
         `entropy` is an infinite iterator of random 64-bit numbers, used to generate an identity if
@@ -368,9 +371,16 @@ class Store:
     def _finish_group(self, encoder: Encoder) -> None:
         held = self._position
         header = Header(
-            self.identity.log_id, self._segment, held.group + 1, self._last_index, self._offset,
-            held.end, held.chain, encoder.length, self._capacity + SECTOR,
-        )  # fmt: skip
+            self.identity.log_id,
+            self._segment,
+            held.group + 1,
+            self._last_index,
+            self._offset,
+            held.end,
+            held.chain,
+            encoder.length,
+            self._capacity + SECTOR,
+        )
         name = segment_name(self._segment)
         self.directory.write_at(name, self._offset, encode_group(header, encoder.parts))
         self.directory.sync(name)

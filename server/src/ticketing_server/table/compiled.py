@@ -54,10 +54,16 @@ def library() -> Any:
 
 def _numbers(limits: Limits) -> tuple[int, ...]:
     return (
-        limits.connections, limits.waiters_per_key, limits.waiters, limits.held_keys,
-        limits.unsent_bytes, limits.max_lease_ms, limits.keepalive_s, limits.reattach_grace_ms,
+        limits.connections,
+        limits.waiters_per_key,
+        limits.waiters,
+        limits.held_keys,
+        limits.unsent_bytes,
+        limits.max_lease_ms,
+        limits.keepalive_s,
+        limits.reattach_grace_ms,
         limits.restart_grace_ms,
-    )  # fmt: skip
+    )
 
 
 def _u64(cursor: int) -> int:
@@ -101,9 +107,13 @@ class CompiledTable:
 
     def begin_term(self, term: Term, now_ns: int) -> None:
         self._core.begin_term(
-            term.number, _numbers(term.limits), term.failover_grace_ms, term.token_floor,
-            term.table_version, now_ns,
-        )  # fmt: skip
+            term.number,
+            _numbers(term.limits),
+            term.failover_grace_ms,
+            term.token_floor,
+            term.table_version,
+            now_ns,
+        )
 
     def hold_grants_until(self, until_ns: int) -> None:
         self._core.hold_grants_until(until_ns)
@@ -127,9 +137,13 @@ class CompiledTable:
         return fitting
 
     def apply_batch(
-        self, payload: bytes, term: int, now_ns: int, runs: Sequence[TurnRun] | None,
+        self,
+        payload: bytes,
+        term: int,
+        now_ns: int,
+        runs: Sequence[TurnRun] | None,
         replies: Replies | None,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         core = self._core
         core.apply(payload, term, now_ns)
         effects: bytes = core.effects()

@@ -164,9 +164,13 @@ class Table(Protocol):
         """
 
     def apply_batch(
-        self, payload: bytes, term: int, now_ns: int, runs: Sequence[TurnRun] | None,
+        self,
+        payload: bytes,
+        term: int,
+        now_ns: int,
+        runs: Sequence[TurnRun] | None,
         replies: Replies | None,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """Apply a log entry's payload, and return its replies in the form that is checksummed.
 
         `runs` are the runs that `payload` encodes, if the caller has them. The replies are also

@@ -28,9 +28,16 @@ class Link:
     )
 
     def __init__(
-        self, term: int, number: int, client: bytes, *, leaves: bool = False,
-        protocol: int = PROTOCOL_VERSION_MIN, label: bytes = b"", prefix: bytes = b"",
-    ) -> None:  # fmt: skip
+        self,
+        term: int,
+        number: int,
+        client: bytes,
+        *,
+        leaves: bool = False,
+        protocol: int = PROTOCOL_VERSION_MIN,
+        label: bytes = b"",
+        prefix: bytes = b"",
+    ) -> None:
         self.term = term
         self.number = number
         self.client = client

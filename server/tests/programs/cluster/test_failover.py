@@ -153,8 +153,9 @@ def test_peers_speak_tls_and_take_only_certificates_of_their_authority(
         slot = (leader + 1) % 3
         cluster.kill(slot)
         cluster.nodes[slot]._flags |= {
-            "peer-tls-cert": str(other.server_cert), "peer-tls-key": str(other.server_key),
-        }  # fmt: skip
+            "peer-tls-cert": str(other.server_cert),
+            "peer-tls-key": str(other.server_key),
+        }
         before = [len(node.log) for node in cluster.nodes]
         cluster.restart(slot)
         eventually(

@@ -102,9 +102,13 @@ def test_the_leader_takes_relays_only_from_a_connected_process(
     nodes = Relayed(program, stack, tmp_path)
     slot, own = nodes.cluster.nodes.index(nodes.leader), status(nodes.follower)["node"]
     card = CARD._replace(
-        channel=RELAY, nonce=bytes(NONCE_BYTES), node_id=int(own["node_id"], 16), slot=2,
-        serves_version_3=False, protection=PROTECTION_SECRET,
-    )  # fmt: skip
+        channel=RELAY,
+        nonce=bytes(NONCE_BYTES),
+        node_id=int(own["node_id"], 16),
+        slot=2,
+        serves_version_3=False,
+        protection=PROTECTION_SECRET,
+    )
     port = int(nodes.cluster.members.split(",")[slot].split("/")[0].split(":")[1])
     for _ in range(3):
         handshake = Handshake(lambda *_: card, [CLUSTER_SECRET.encode()], dialed=(RELAY, 0, slot))

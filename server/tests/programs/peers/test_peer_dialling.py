@@ -105,10 +105,12 @@ def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> Serve
     """Start a real node in slot 1."""
     beside.listener.close()
     peer = Server(
-        PYTHON, env={CLUSTER_SECRET_ENV: CLUSTER_SECRET},
+        PYTHON,
+        env={CLUSTER_SECRET_ENV: CLUSTER_SECRET},
         cluster=beside.members.replace(NAME, "127.0.0.1"),
-        slot="1", data_dir=str(beside.data.with_name("peer")),
-    )  # fmt: skip
+        slot="1",
+        data_dir=str(beside.data.with_name("peer")),
+    )
     peer.arguments = arguments
     stack.enter_context(closing(peer)).start()
     return peer
@@ -149,8 +151,15 @@ def test_a_certificate_must_contain_the_name_not_its_address(
     ],
 )
 def test_tls_needs_one_authority_at_both_ends(
-    program: list[str], slot: int, own: str, theirs: str, event: str, text: str, stack: ExitStack,
-    tmp_path: Path) -> None:  # fmt: skip
+    program: list[str],
+    slot: int,
+    own: str,
+    theirs: str,
+    event: str,
+    text: str,
+    stack: ExitStack,
+    tmp_path: Path,
+) -> None:
     (tmp_path / "foreign").mkdir()
     good, foreign = make_certificates(tmp_path), make_certificates(tmp_path / "foreign")
     flags = {"none": [], "good": tls_flags(good, good), "foreign": tls_flags(foreign, good)}

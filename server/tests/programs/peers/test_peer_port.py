@@ -267,9 +267,10 @@ def test_a_silent_peer_is_given_up(channel: int, empty: Beside) -> None:
 
 
 @pytest.mark.parametrize(
-    "question", [frames.encode(Heartbeat(0, 0, 1, 0, 1)), frame(frames.ECHO, bytes(16))],
+    "question",
+    [frames.encode(Heartbeat(0, 0, 1, 0, 1)), frame(frames.ECHO, bytes(16))],
     ids=["heartbeats", "echoes"],
-)  # fmt: skip
+)
 @pytest.mark.needs_proc
 def test_a_peer_that_reads_nothing_loses_its_pair_not_our_memory(
     question: bytes, empty: Beside

@@ -33,10 +33,12 @@ def test_sigterm_ends_a_server_that_waits_for_its_own_name(
     secret_file.chmod(0o600)
     files = make_certificates(tmp_path)
     settings = {
-        "admin_listen": "127.0.0.1:0", "admin_secret_file": str(secret_file),
-        "admin_tls_cert": str(files.server_cert), "admin_tls_key": str(files.server_key),
+        "admin_listen": "127.0.0.1:0",
+        "admin_secret_file": str(secret_file),
+        "admin_tls_cert": str(files.server_cert),
+        "admin_tls_key": str(files.server_key),
         setting: "a.example:0",
-    }  # fmt: skip
+    }
     if setting == "peer_listen":
         members = ",".join(f"127.0.0.1:{port}/127.0.0.1:{port + 3}" for port in (1, 2, 3))
         settings |= {"cluster": members, "slot": "2", "data_dir": str(tmp_path / "data")}
@@ -84,10 +86,15 @@ def _node(program: list[str], folder: Path, slot: int, host: str) -> Server:
         f"{name}.example:5226/127.0.0.1:{6000 + number}" for number, name in enumerate("abc")
     )
     return Server(
-        program, SECRET, env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]}, cluster=cluster,
-        slot=str(slot), listen=f"127.0.0.1:{6000 + slot}", peer_listen=f"{host}:5226",
+        program,
+        SECRET,
+        env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]},
+        cluster=cluster,
+        slot=str(slot),
+        listen=f"127.0.0.1:{6000 + slot}",
+        peer_listen=f"{host}:5226",
         data_dir=str(folder / str(slot)),
-    )  # fmt: skip
+    )
 
 
 def _expect_a_grant() -> None:

@@ -223,8 +223,9 @@ async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
 
     inspected = await first.inspect("held")
     assert ([holder.token for holder in inspected.holders], inspected.waiter_count) == (
-        [held.token], 3,
-    )  # fmt: skip
+        [held.token],
+        3,
+    )
     assert (await first.inspect("to")).holders[0].token == both.token
     if had_sharing:
         readers = (await first.inspect("readers")).holders

@@ -50,9 +50,14 @@ def test_a_node_listens_where_the_cluster_says(data: str) -> None:
 
 def test_what_is_given_goes_before_what_the_cluster_says(data: str) -> None:
     settings = settings_of(
-        cluster=THREE, slot="0", data_dir=data, listen="127.0.0.1:9", keepalive="3s",
-        peer_listen="127.0.0.1:10", advertise="localhost:11",
-    )  # fmt: skip
+        cluster=THREE,
+        slot="0",
+        data_dir=data,
+        listen="127.0.0.1:9",
+        keepalive="3s",
+        peer_listen="127.0.0.1:10",
+        advertise="localhost:11",
+    )
     assert settings.listen == (Address("127.0.0.1", 9),)
     assert settings.limits.keepalive_s == 3
     cluster = settings.cluster
@@ -139,9 +144,13 @@ def test_peer_tls_takes_three_files(data: str) -> None:
     text = refusal_of(cluster=THREE, slot="0", data_dir=data, peer_tls_cert="a")
     assert "together; missing: --peer-tls-key, --peer-tls-ca" in text
     settings = settings_of(
-        cluster=THREE, slot="0", data_dir=data, peer_tls_cert="a", peer_tls_key="b",
+        cluster=THREE,
+        slot="0",
+        data_dir=data,
+        peer_tls_cert="a",
+        peer_tls_key="b",
         peer_tls_ca="c",
-    )  # fmt: skip
+    )
     assert settings.cluster is not None
     assert settings.cluster.tls is not None
     assert settings.cluster.tls.ca_flag == "--peer-tls-ca"

@@ -36,11 +36,21 @@ TOOL = [sys.executable, "-m", "ticketing_server.admin"]
 DENIED = "can't be read: Permission denied for the user nobody"
 SEGMENT = "wal-000000000001"
 FILE_SETTINGS = {
-    "secret-file": "", "access-file": "", "http-token-file": "", "tls-cert": "", "tls-key": "",
-    "tls-client-ca": "", "admin-secret-file": "admin-", "admin-tls-cert": "admin-",
-    "admin-tls-key": "admin-", "admin-tls-client-ca": "admin-", "cluster-secret-file": "peer-",
-    "peer-tls-cert": "peer-", "peer-tls-key": "peer-", "peer-tls-ca": "peer-",
-}  # fmt: skip
+    "secret-file": "",
+    "access-file": "",
+    "http-token-file": "",
+    "tls-cert": "",
+    "tls-key": "",
+    "tls-client-ca": "",
+    "admin-secret-file": "admin-",
+    "admin-tls-cert": "admin-",
+    "admin-tls-key": "admin-",
+    "admin-tls-client-ca": "admin-",
+    "cluster-secret-file": "peer-",
+    "peer-tls-cert": "peer-",
+    "peer-tls-key": "peer-",
+    "peer-tls-ca": "peer-",
+}
 """Each setting, and the prefix of the port that it belongs to."""
 
 

@@ -91,8 +91,15 @@ class TestExitCodes:
     ) -> None:
         socket_path, folder = tmp_path / "socket", tmp_path / "folder"
         folder.mkdir()
-        done = run(program, "--listen", f"unix:{socket_path}", "--http-listen", "off",
-                       "--ready-file", str(folder))  # fmt: skip
+        done = run(
+            program,
+            "--listen",
+            f"unix:{socket_path}",
+            "--http-listen",
+            "off",
+            "--ready-file",
+            str(folder),
+        )
         assert done.returncode == 2
         assert (
             f"--ready-file must be a file, not a directory (got '{folder}')"
@@ -132,9 +139,13 @@ class TestExitCodes:
 
     def test_3_for_a_name_that_does_not_resolve(self, program: list[str]) -> None:
         done = run(
-            program, "--listen", "no-such-host.invalid:0", "--restart-grace", "0",
+            program,
+            "--listen",
+            "no-such-host.invalid:0",
+            "--restart-grace",
+            "0",
             TICKETING_SECRET=SECRET,
-        )  # fmt: skip
+        )
         assert done.returncode == 3
         assert "--listen no-such-host.invalid:0: " in done.stderr
 

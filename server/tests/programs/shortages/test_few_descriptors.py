@@ -205,10 +205,14 @@ def test_a_start_without_a_descriptor_can_be_repeated(
 ) -> None:
     made = make_certificates(tmp_path)
     (tmp_path / "secrets").write_text("a" * 32)
-    server = durable(program, tmp_path / "data", secret_file=str(tmp_path / "secrets"),
-        tls_cert=str(made.server_cert), tls_key=str(made.server_key),
+    server = durable(
+        program,
+        tmp_path / "data",
+        secret_file=str(tmp_path / "secrets"),
+        tls_cert=str(made.server_cert),
+        tls_key=str(made.server_key),
         ready_file=str(tmp_path / "ready"),
-    )  # fmt: skip
+    )
     with server:
         server.terminate()
         paths = [f"-P{file}", f"-P{tmp_path / file}"]

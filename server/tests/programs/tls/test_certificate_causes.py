@@ -236,10 +236,13 @@ def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[li
         settings[name] = str(shutil.copy(settings[name], tmp_path))
     with Server(program, **settings) as server:
         yield [
-            f"--address={server.values('admin-listen')[0]}", "--tls-name=localhost",
-            f"--tls-ca={settings['admin-tls-client-ca']}", f"--tls-cert={files.cert}",
-            f"--tls-key={files.key}", "status",
-        ]  # fmt: skip
+            f"--address={server.values('admin-listen')[0]}",
+            "--tls-name=localhost",
+            f"--tls-ca={settings['admin-tls-client-ca']}",
+            f"--tls-cert={files.cert}",
+            f"--tls-key={files.key}",
+            "status",
+        ]
 
 
 def test_the_admin_command_explains_its_own_certificate(

@@ -32,8 +32,12 @@ def test_what_certificates_prints_starts_a_cluster_and_connects_a_client(
         for flag, name in re.findall(r"--([a-z-]+) (\S+)", " ".join(flags))
     }
     assert set(settings) == {
-        "tls_cert", "tls_key", "peer_tls_cert", "peer_tls_key", "peer_tls_ca",
-    }  # fmt: skip
+        "tls_cert",
+        "tls_key",
+        "peer_tls_cert",
+        "peer_tls_key",
+        "peer_tls_ca",
+    }
     (line,) = certificates.CLIENT_LINES["Python"]
     assert line in advice
     monkeypatch.chdir(tmp_path)

@@ -80,9 +80,12 @@ def ticketingd_admits(
         node = Server(
             program,
             cluster=",".join(f"{peers[slot]}/127.0.0.1:{ports[slot]}" for slot in range(3)),
-            slot="0", data_dir=str(files.cert.with_name("data")), peer_tls_cert=str(files.cert),
-            peer_tls_key=str(files.key), peer_tls_ca=str(files.client_ca),
-        )  # fmt: skip
+            slot="0",
+            data_dir=str(files.cert.with_name("data")),
+            peer_tls_cert=str(files.cert),
+            peer_tls_key=str(files.key),
+            peer_tls_ca=str(files.client_ca),
+        )
         with closing(node):
             node.start()
             with listener.accept()[0] as plain:

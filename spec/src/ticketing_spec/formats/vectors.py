@@ -31,9 +31,12 @@ DETAILS = {"label": b"worker;python/0.1.0", "prefix": b"orders/"}
 POSITION = {"index": 9, "term": 4, "stamp": 50 * SECOND}
 SNAPSHOT = POSITION | {"cluster_id": CLUSTER, "slots": 3, "members": MEMBERS[::2]}
 LIMITS = {
-    "waiters_per_key": 101, "waiters": 102, "held_keys": 103, "max_lease_ms": 104_000,
+    "waiters_per_key": 101,
+    "waiters": 102,
+    "held_keys": 103,
+    "max_lease_ms": 104_000,
     "reattach_grace_ms": 105_000,
-}  # fmt: skip
+}
 NOOP = {"table_version": 2, "failover_grace_ms": 5_000, "token_floor": 1 << 60} | LIMITS
 
 
@@ -93,16 +96,33 @@ def _image(version: int) -> Values:
 
     def ticket(token: int, keys: list[bytes], limit: int = 1) -> Values:
         return {
-            "token": token, "owner": CLIENTS[0], "request_id": token + 100, "client_id": CLIENTS[1],
-            "lease_end": (token + 40) * SECOND, "began": token * SECOND, "keys": keys,
-        } | since_2(limit=limit)  # fmt: skip
+            "token": token,
+            "owner": CLIENTS[0],
+            "request_id": token + 100,
+            "client_id": CLIENTS[1],
+            "lease_end": (token + 40) * SECOND,
+            "began": token * SECOND,
+            "keys": keys,
+        } | since_2(limit=limit)
 
     def waiter(joined: int, keys: list[bytes], limit: int = 1, **fields: int) -> Values:
-        return {
-            "joined": joined, "client_id": CLIENTS[0], "request_id": joined + 200, "flags": 0,
-            "term": 0, "connection": 0, "arrived": joined * SECOND, "wait_end": 0,
-            "reattach_grace_end": 0, "lease_ms": 30_000, "keys": keys,
-        } | fields | since_2(limit=limit)  # fmt: skip
+        return (
+            {
+                "joined": joined,
+                "client_id": CLIENTS[0],
+                "request_id": joined + 200,
+                "flags": 0,
+                "term": 0,
+                "connection": 0,
+                "arrived": joined * SECOND,
+                "wait_end": 0,
+                "reattach_grace_end": 0,
+                "lease_ms": 30_000,
+                "keys": keys,
+            }
+            | fields
+            | since_2(limit=limit)
+        )
 
     tickets = [ticket(11, [b"orders/1"]), ticket(17, [b"orders/2", b"orders/3"])]
     waiters = [
@@ -114,16 +134,24 @@ def _image(version: int) -> Values:
         tickets += [ticket(18, [b"orders/4"], 65_535), ticket(19, [b"orders/5"], 3)]
         waiters.append(waiter(24, [b"orders/5"], 3, flags=1, term=4, connection=6))
     table = {
-        "flags": 3, "pause_end": 60 * SECOND + 1, "term": 4, "lease_floor": 55 * SECOND,
-        "failover_grace_end": 54 * SECOND, "scan_flags": 2, "scan_next": 22, "scan_end": 25,
-        "last_token": 20, "next_joined": 26,
+        "flags": 3,
+        "pause_end": 60 * SECOND + 1,
+        "term": 4,
+        "lease_floor": 55 * SECOND,
+        "failover_grace_end": 54 * SECOND,
+        "scan_flags": 2,
+        "scan_next": 22,
+        "scan_end": 25,
+        "last_token": 20,
+        "next_joined": 26,
         "connections": [
             {"number": 6, "client_id": CLIENTS[0], "flags": 4} | since_2(details=DETAILS),
             {"number": 7, "client_id": CLIENTS[1], "flags": 3}
             | since_2(details={"label": b"", "prefix": b""}),
         ],
-        "tickets": tickets, "waiters": waiters,
-    } | since_2(pending=[[b"orders/5"]])  # fmt: skip
+        "tickets": tickets,
+        "waiters": waiters,
+    } | since_2(pending=[[b"orders/5"]])
     unused = {"connections": 106, "unsent_bytes": 107_000, "keepalive_s": 8, "restart_grace_ms": 0}
     return {"table_version": version, "limits": LIMITS | unused, "table": table}
 
@@ -194,10 +222,17 @@ def _segments(formats: Formats, spec: Spec) -> Iterator[Example]:
                 "chain": int.from_bytes(data[-4:], "big"),
             }
         is_closed = number < len(segments)
-        yield "closed" if is_closed else "last", "segment", {
-            "log_id": LOG_ID, "segment": number, "segment_bytes": (len(groups) + 1) * sector,
-            "is_closed": is_closed, "groups": groups,
-        }  # fmt: skip
+        yield (
+            "closed" if is_closed else "last",
+            "segment",
+            {
+                "log_id": LOG_ID,
+                "segment": number,
+                "segment_bytes": (len(groups) + 1) * sector,
+                "is_closed": is_closed,
+                "groups": groups,
+            },
+        )
 
 
 def _message(kind: str, /, **body: object) -> Values:
@@ -271,15 +306,27 @@ def _handshake(
     hellos = b"".join(codec.encode_frame(formats, it) for it in messages)
     both = {"slots": 5, "min_table_version": 1, "max_table_version": table_version} | end_of_card
     cards = {
-        "dialer": both | {
-            "node_id": NODES[0], "run": 41, "slot": 3, "wanted_slot": 4, "is_empty": False,
-            "cluster_id": CLUSTER, "client_address": address,
+        "dialer": both
+        | {
+            "node_id": NODES[0],
+            "run": 41,
+            "slot": 3,
+            "wanted_slot": 4,
+            "is_empty": False,
+            "cluster_id": CLUSTER,
+            "client_address": address,
         },
-        "listener": both | {
-            "node_id": NODES[1], "run": 42, "slot": 4, "wanted_slot": formats.number("any_slot"),
-            "is_empty": True, "cluster_id": b"", "client_address": b"n4.example:5225",
+        "listener": both
+        | {
+            "node_id": NODES[1],
+            "run": 42,
+            "slot": 4,
+            "wanted_slot": formats.number("any_slot"),
+            "is_empty": True,
+            "cluster_id": b"",
+            "client_address": b"n4.example:5225",
         },
-    }  # fmt: skip
+    }
     for sender in cards:
         messages.append(_message("proof", mac=codec.mac(formats, secret, sender, hellos, b"")))
     for sender, card in cards.items():

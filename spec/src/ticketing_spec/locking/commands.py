@@ -40,9 +40,15 @@ class Model(Deadlines):
     """The complete model, with one method for each command."""
 
     def acquire(
-        self, connection: Connection, request_id: int, keys: Keys, wait_ms: int, lease_ms: int,
-        limit: int, now: int,
-    ) -> None:  # fmt: skip
+        self,
+        connection: Connection,
+        request_id: int,
+        keys: Keys,
+        wait_ms: int,
+        lease_ms: int,
+        limit: int,
+        now: int,
+    ) -> None:
         """Grant all keys at once, or queue for all of them."""
         if self.forbids(connection, request_id, keys):
             return
@@ -126,9 +132,14 @@ class Model(Deadlines):
             self.hand_on(ticket.keys, now)
 
     def extend(
-        self, connection: Connection, request_id: int, token: int, lease_ms: int, key: bytes,
+        self,
+        connection: Connection,
+        request_id: int,
+        token: int,
+        lease_ms: int,
+        key: bytes,
         now: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Make a lease last at least `lease_ms` from now. The sender becomes its client."""
         if self.forbids(connection, request_id, [key]):
             return

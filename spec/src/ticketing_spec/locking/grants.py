@@ -61,9 +61,14 @@ class Grants(State):
         self.grant(waiter.connection, waiter.owner, waiter.limit, waiter.lease_ms, waited_ms, now)
 
     def grant(
-        self, connection: Connection, owner: Owner, limit: int, lease_ms: int, waited_ms: int,
+        self,
+        connection: Connection,
+        owner: Owner,
+        limit: int,
+        lease_ms: int,
+        waited_ms: int,
         now: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Create one ticket, with the next token, for all keys of a request."""
         token = self.next_token
         self.next_token += 1

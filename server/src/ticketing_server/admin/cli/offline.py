@@ -188,9 +188,15 @@ def _prepare(replica: Replica, options: Namespace) -> int:
 
 
 def _found(
-    opened: Opened, meta: Snapshot, replica: Replica, slot: int, slots: int, grace_ms: int,
-    *, replaces: bool = False,
-) -> _Founded:  # fmt: skip
+    opened: Opened,
+    meta: Snapshot,
+    replica: Replica,
+    slot: int,
+    slots: int,
+    grace_ms: int,
+    *,
+    replaces: bool = False,
+) -> _Founded:
     """Create a cluster from the state in `replica`, with this node as its only member."""
     if replica.table.next_token >= _TOKEN_NEVER:
         raise AdminError(

@@ -49,9 +49,11 @@ async def make_snapshot(
     try:
         child = subprocess.Popen(
             (sys.executable, "-m", __name__, os.fspath(path), str(index), table_type.name),
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             env=clean_environment(),
-        )  # fmt: skip
+        )
     except BlockingIOError:
         raise SnapshotFailed(NO_THREAD.replace("thread", "subprocess", 1)) from None
     result = try_in_thread("replay", partial(_read_result, child))

@@ -98,9 +98,12 @@ class Writer:
         self._jobs.put(_Write(save, install))
 
     def put_snapshot(
-        self, snapshot: Snapshot, file: bytes, drop_below: int,
+        self,
+        snapshot: Snapshot,
+        file: bytes,
+        drop_below: int,
         done: Callable[[OSError | None], None] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Store a locally created snapshot, and delete the log entries it supersedes.
 
         The file is written on another thread, so it doesn't block log writes. Only entries up to

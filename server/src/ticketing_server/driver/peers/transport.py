@@ -247,12 +247,22 @@ class Peers:
     def _hello(self, channel: int, pair: int) -> Hello:
         settings, own = self.settings, self.host.hello()
         return Hello(
-            channel, pair, os.urandom(NONCE_BYTES), settings.node_id, self._run_number,
-            settings.slot, len(settings.addresses), own.is_empty, own.cluster_id,
-            own.client_address, own.versions, console_address=settings.console_address,
-            extras=own.extras, serves_version_3=settings.serves_version_3,
+            channel,
+            pair,
+            os.urandom(NONCE_BYTES),
+            settings.node_id,
+            self._run_number,
+            settings.slot,
+            len(settings.addresses),
+            own.is_empty,
+            own.cluster_id,
+            own.client_address,
+            own.versions,
+            console_address=settings.console_address,
+            extras=own.extras,
+            serves_version_3=settings.serves_version_3,
             protection=settings.protection,
-        )  # fmt: skip
+        )
 
     async def _dial_on(self, slot: int) -> None:
         address = self.settings.addresses[slot]

@@ -70,9 +70,14 @@ class SharedTicket(Ticket):
 
 
 def new_ticket(
-    token: bytes, owner: bytes, request_id: bytes, keys: tuple[bytes, ...], limit: int,
-    lease: Lease, client: bytes,
-) -> Ticket:  # fmt: skip
+    token: bytes,
+    owner: bytes,
+    request_id: bytes,
+    keys: tuple[bytes, ...],
+    limit: int,
+    lease: Lease,
+    client: bytes,
+) -> Ticket:
     """Return a ticket of the class that suits its keys and limit."""
     ticket: Ticket
     if limit > 1:

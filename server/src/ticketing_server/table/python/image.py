@@ -160,9 +160,13 @@ def _tickets(tickets: Iterable[Ticket], has_limits: bool) -> bytes:
     for ticket in tickets:
         lease = ticket.lease
         image += _TICKET.pack(
-            ticket.token, ticket.owner, ticket.request_id, ticket.client,
-            lease.ends_ns, lease.began_ns,
-        )  # fmt: skip
+            ticket.token,
+            ticket.owner,
+            ticket.request_id,
+            ticket.client,
+            lease.ends_ns,
+            lease.began_ns,
+        )
         _put_keys(image, ticket.keys)
         if has_limits:
             image += _LIMIT.pack(ticket.limit)
@@ -231,9 +235,20 @@ class _Loader:
             raise self._wrong(f"version must be 1 to {TABLE_VERSION} (got {version})")
         limits = Limits(**dict(zip(_LIMITS, self._take(_LIMIT_NUMBERS), strict=True)))
         (
-            flags, grace, term, floor, held_until, looks, next_look, look_below,
-            last_token, next_join, connections, tickets, waiters,
-        ) = self._take(_HEAD)  # fmt: skip
+            flags,
+            grace,
+            term,
+            floor,
+            held_until,
+            looks,
+            next_look,
+            look_below,
+            last_token,
+            next_join,
+            connections,
+            tickets,
+            waiters,
+        ) = self._take(_HEAD)
         self._check(flags <= _IS_CONFIGURED + _HAS_RESTART_GRACE, "unknown flags")
         has_grace = bool(flags & _HAS_RESTART_GRACE)
         self._check(has_grace or not grace, "there is no restart grace, but its end is set")
@@ -309,9 +324,17 @@ class _Loader:
 
     def _waiter(self, table: LockTable) -> Waiter:
         (
-            joined, client, request_id, flags, term, number,
-            arrived, wait_end, grace_end, lease_ms,
-        ) = self._take(_WAITER)  # fmt: skip
+            joined,
+            client,
+            request_id,
+            flags,
+            term,
+            number,
+            arrived,
+            wait_end,
+            grace_end,
+            lease_ms,
+        ) = self._take(_WAITER)
         self._at_what = ("waiter", joined)
         check = self._check
         check(table._next_join <= joined < AFTER_ALL, "out of order")

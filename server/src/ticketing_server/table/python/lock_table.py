@@ -180,9 +180,14 @@ class LockTable(TimedTable):
         return True
 
     def _end_overdue_for(
-        self, link: Link, op: int, request_id: bytes, operand: bytes, keys: tuple[bytes, ...],
+        self,
+        link: Link,
+        op: int,
+        request_id: bytes,
+        operand: bytes,
+        keys: tuple[bytes, ...],
         now: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Call `_end_overdue`, after removing a command's own shared ticket if it has expired."""
         own: Ticket | None = None
         if op in (ACQUIRE, ACQUIRE_SET, ACQUIRE_LIMITED):
@@ -196,9 +201,14 @@ class LockTable(TimedTable):
         self._end_overdue(keys, now)
 
     def _acquire(
-        self, link: Link, request_id: bytes, operand: bytes, keys: tuple[bytes, ...], limit: int,
+        self,
+        link: Link,
+        request_id: bytes,
+        operand: bytes,
+        keys: tuple[bytes, ...],
+        limit: int,
         now: int,
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         op = "acquire_limited" if limit > 1 else "acquire" if len(keys) == 1 else "acquire_set"
         wait_ms, lease_ms = _WAIT_AND_LEASE.unpack(operand)
         if not c.LEASE_MS_MIN <= lease_ms <= c.LEASE_MS_MAX:

@@ -48,9 +48,13 @@ class PythonTable(FastTable):
         return work.fit_to_budget(self, run.link, run.commands, room)
 
     def apply_batch(
-        self, payload: bytes, term: int, now_ns: int, runs: Sequence[TurnRun] | None,
+        self,
+        payload: bytes,
+        term: int,
+        now_ns: int,
+        runs: Sequence[TurnRun] | None,
         replies: Replies | None,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """See `Table.apply_batch`."""
         if runs is None:
             decoded = batches.decode(payload, term, self.connections, self.version)

@@ -46,9 +46,14 @@ class TicketTable(SharingTable):
         return None if oldest is None else oldest.lease.began_ns
 
     def _hold(
-        self, client: bytes, request_id: bytes, keys: tuple[bytes, ...], limit: int, lease_ms: int,
+        self,
+        client: bytes,
+        request_id: bytes,
+        keys: tuple[bytes, ...],
+        limit: int,
+        lease_ms: int,
         now: int,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """Create a ticket for keys that have room for it, and return its token."""
         if not self._tokens:
             self._mint()
